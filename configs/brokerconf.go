@@ -17,6 +17,7 @@ import (
 
 	"github.com/knadh/koanf/providers/confmap"
 
+	"github.com/sluicemq/sluice/internal/text/hint"
 	"github.com/sluicemq/sluice/internal/text/javaprops"
 )
 
@@ -158,13 +159,13 @@ func (r *brokerConfReader) translate(p javaprops.Property) {
 	case !camelCase.MatchString(p.Key) && !strings.ContainsAny(p.Raw, "=:"):
 		r.problem("", p.Line, "want key=value; a comment starts with #")
 	default:
-		hint := ""
+		advice := ""
 		if name := keyPrefix(p.Key); len(r.notes) < maxProblems {
-			if similar := nearest(name, knownProperties()); distance(name, similar) <= 2 {
-				hint = "; the nearest known property is " + similar
+			if similar := hint.Nearest(name, knownProperties()); similar != "" {
+				advice = "; the nearest known property is " + similar
 			}
 		}
-		r.note(p, "has no effect in Sluice and is ignored"+hint)
+		r.note(p, "has no effect in Sluice and is ignored"+advice)
 	}
 }
 

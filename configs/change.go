@@ -4,12 +4,14 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 // A Change is a key that differs between two configurations. Values are as Show prints them, so
 // they are the same when a secret, or the content of a file, is what differs.
 type Change struct {
-	Key     string `json:"key"`           // an element of a list that has a name goes by it: streams[logs].ttl
+	Key     string `json:"key"`           // in its original spelling; a named element of a list goes by its name: streams[logs].ttl
 	Old     string `json:"old,omitempty"` // empty: the key is new
 	New     string `json:"new,omitempty"` // empty: the key is gone
 	Restart bool   `json:"restart,omitempty"`
@@ -23,7 +25,7 @@ type Changes []Change
 // Touch tells whether one of the keys has changed, or something below it.
 func (cs Changes) Touch(keys ...string) bool {
 	return slices.ContainsFunc(cs, func(c Change) bool {
-		return slices.ContainsFunc(keys, func(key string) bool { return c.Key == key || below(c.Key, key) })
+		return slices.ContainsFunc(keys, func(key string) bool { return within(keynames.Current(c.Key), keynames.Current(key)) })
 	})
 }
 
@@ -48,11 +50,11 @@ func Diff(old, new *Config) Changes {
 		if existed && was.same(is) || !existed && !is.given {
 			continue
 		}
-		changes = append(changes, Change{key, was.shown, is.shown, !mayChange(key) || togglesReplication(key, was.text, is.text), new.nearestOrigin(is.key)})
+		changes = append(changes, Change{keynames.Original(key), was.shown, is.shown, !mayChange(key) || togglesReplication(key, was.text, is.text), new.nearestOrigin(is.key)})
 	}
 	for _, key := range oldKeys {
 		if _, stays := after[key]; !stays && before[key].given {
-			changes = append(changes, Change{key, before[key].shown, "", !mayChange(key), new.nearestOrigin(before[key].key)})
+			changes = append(changes, Change{keynames.Original(key), before[key].shown, "", !mayChange(key), new.nearestOrigin(before[key].key)})
 		}
 	}
 	return changes

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 const (
@@ -43,15 +45,15 @@ func TestClusterDerivesDefaults(t *testing.T) {
 			"controller.peers: [a=10.0.0.21:9879, b=10.0.0.22:9879, c=10.0.0.23:9879]",
 		}},
 		"edge": {declaredEdge, onMachine("pi", "10.0.0.21"), []string{
-			"roles: [sidecar, controller]", "sidecar.doors.rocketmq.listen: 10.0.0.21:9800", "sidecar.doors.http.listen: 10.0.0.21:9801",
+			"roles: [sidecar, controller]", "sidecar.inputs.rocketmq.listen: 10.0.0.21:9800", "sidecar.inputs.http.listen: 10.0.0.21:9801",
 			"sidecar.replication.advertise: 10.0.0.21:9802", "sidecar.replication.min_in_sync: 1", "broker.replication.role: none",
 		}},
 		"witness": {declaredEdge + "roles: [sidecar]", onMachine("pi", "10.0.0.23"), []string{"roles: [controller]", "controller.id: w"}},
 		"behind NAT": {declaredEdge, onMachine("pi", "172.17.0.2", "cluster.self=b"), []string{
-			"sidecar.doors.rocketmq.listen: 0.0.0.0:9800", "sidecar.doors.rocketmq.advertise: 10.0.0.22:9800",
+			"sidecar.inputs.rocketmq.listen: 0.0.0.0:9800", "sidecar.inputs.rocketmq.advertise: 10.0.0.22:9800",
 		}},
-		"local input": {declaredEdge + "sidecar.doors: {rocketmq.listen: '127.0.0.1:9800', http.listen: ''}", onMachine("a", "::2"), []string{
-			`sidecar.doors.rocketmq.advertise: ""`, `sidecar.doors.http.listen: ""`,
+		"local input": {declaredEdge + "sidecar.inputs: {rocketmq.listen: '127.0.0.1:9800', http.listen: ''}", onMachine("a", "::2"), []string{
+			`sidecar.inputs.rocketmq.advertise: ""`, `sidecar.inputs.http.listen: ""`,
 		}},
 		"other ports": {declaredCore + "namesrv.listen: 0.0.0.0:1\nbroker: {listen: '0.0.0.0:2', replication.min_in_sync: 3}", onMachine("c", "::2"), []string{
 			"broker.namesrv: [10.0.0.21:1, 10.0.0.22:1, 10.0.0.23:1]", "broker.advertise: 10.0.0.23:2", "broker.replication.min_in_sync: 3",
@@ -75,7 +77,7 @@ func TestClusterDerivesDefaults(t *testing.T) {
 			for _, want := range tt.want {
 				if part, isNote := strings.CutPrefix(want, "note: "); isNote && len(notes) > 0 && strings.Contains(notes[0], part) {
 					notes = notes[1:]
-				} else if !slices.ContainsFunc(c.Settings(), func(s Setting) bool { return s.Key+": "+s.Value == want }) {
+				} else if !slices.ContainsFunc(c.Settings(), func(s Setting) bool { return keynames.Current(s.Key)+": "+s.Value == want }) {
 					t.Errorf("want %s", want)
 				}
 			}

@@ -136,7 +136,7 @@ func (d *clusterDefaults) broker() {
 }
 
 func (d *clusterDefaults) sidecar() {
-	const rocketMQ = "sidecar.doors.rocketmq."
+	const rocketMQ = "sidecar.inputs.rocketmq."
 	c, inputs := d.c, &d.c.Sidecar.Doors
 	host := d.bindHost()
 	if d.machine.hasAddressOf(d.self) { // inputs have no secret, and an edge host may have a public interface
@@ -146,7 +146,7 @@ func (d *clusterDefaults) sidecar() {
 		derive(c, rocketMQ+"advertise", &inputs.RocketMQ.Advertise, d.listen(rocketMQ+"listen", &inputs.RocketMQ.Listen, host, firstPort))
 		derive(c, rocketMQ+"vip_channel", &inputs.RocketMQ.VIPChannel, d.self.port == 0)
 	}
-	d.listen("sidecar.doors.http.listen", &inputs.HTTP.Listen, host, secondPort)
+	d.listen("sidecar.inputs.http.listen", &inputs.HTTP.Listen, host, secondPort)
 	d.replication(RoleSidecar)
 }
 

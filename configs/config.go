@@ -30,11 +30,12 @@ type Config struct {
 	// The controller role, which elects the masters of groups with `replication.role: auto`. See docs/replicate.md.
 	Controller Controller `koanf:"controller"`
 
-	origins map[string]Origin  // by full key, for example "broker.store.segment"
-	files   map[string]keyFile // by full key
-	own     *Config            // without the overlay; nil if there is none
-	notes   []string
-	unread  []string // keys whose secrets are out of reach
+	origins  map[string]Origin  // by full key, for example "broker.store.segment"
+	files    map[string]keyFile // by full key
+	own      *Config            // without the overlay; nil if there is none
+	notes    []string
+	mistakes Problems // also among the notes
+	unread   []string // keys whose secrets are out of reach
 
 	tokenErrors map[string]error // by key, of the join tokens that are needed but cannot be used
 }
@@ -270,7 +271,7 @@ type Sidecar struct {
 	// The spool. These limits do not delete messages that still await forwarding: when those fill the spool, sends are
 	// rejected, unless a stream's policy drops them.
 	Store Store `koanf:"store" default:"{segment: 64MiB, max_bytes: 10GiB}"`
-	// Compress the backlog when the store gets full. Earlier releases cannot open the store until that part is forwarded.
+	// Compress the backlog when the store gets full.
 	CompressBacklog bool `koanf:"compress_backlog" default:"true"`
 	// Largest message body.
 	MaxMessage Size `koanf:"max_message" default:"4MiB"`
@@ -282,13 +283,13 @@ type Sidecar struct {
 	// Delay of each level, starting with level 1. Use the levels of the upstream's brokers.
 	DelayLevels string `koanf:"delay_levels" default:"1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h" join:" "`
 	// Inputs for local producers. An input without an address is disabled.
-	Doors Doors `koanf:"doors"`
+	Doors Doors `koanf:"inputs"`
 	// Forwarding destinations, under names that you choose. Forwarding cursors are stored under the name, so keep the name
 	// when the address changes. See docs/forward.md and docs/guarantees.md.
 	Upstreams map[string]Upstream `koanf:"upstreams" default:"{core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}}" reload:"reconnect" explicit:"to use the default, write it out"`
-	// Lanes (forwarders) send topics to upstreams. A topic goes to every upstream that has a matching lane. See
-	// docs/forward.md.
-	Lanes []Lane `koanf:"lanes" default:"[{topics: ['*'], upstream: core}]" reload:"live" overlay:"true" explicit:"to use the default, write it out"`
+	// Routes send topics to upstreams. A topic goes to every upstream that has a matching route. By default, all topics
+	// go to the sole upstream, whatever its name, or else to `core`. See docs/forward.md.
+	Lanes []Lane `koanf:"routes" default:"[{topics: ['*'], upstream: core}]" reload:"live" overlay:"true" explicit:"write out which topics go to which upstream"`
 	// Messages that an upstream rejects permanently. See docs/guarantees.md#dead-letters.
 	DeadLetters DeadLetters `koanf:"dead_letters" reload:"live"`
 	// Subscriptions that copy upstream messages into local topics, under names that you choose. See docs/forward.md#receive-from-the-core.
@@ -359,7 +360,7 @@ type HTTPDoor struct {
 // An Upstream is a place that lanes forward to. Keys tagged with a kind belong to that kind
 // only; setting one on an upstream of another kind is an error.
 type Upstream struct {
-	// Protocol of the upstream. Required.
+	// Protocol of the upstream. It is needed only where it does not follow from the other keys; see docs/reference/configuration.md#upstreams.
 	Kind string `koanf:"kind" oneof:"rocketmq,nats,kafka,mqtt,http"`
 
 	// URLs of the servers or, for kind `rocketmq`, of gateways, as a list or separated by commas. Kind `http` takes one, which
@@ -374,11 +375,11 @@ type Upstream struct {
 	// Producer group shown upstream.
 	Group string `koanf:"group" kind:"rocketmq" default:"SLUICE_SIDECAR"`
 
-	// User that signs forwarded messages.
+	// RocketMQ's name for `user`.
 	AccessKey string `koanf:"access_key" kind:"rocketmq"`
-	// Secret key of that user.
+	// RocketMQ's name for `password`.
 	SecretKey string `koanf:"secret_key" kind:"rocketmq" secret:"true"`
-	// File that holds the secret key, instead of `secret_key`.
+	// RocketMQ's name for `password_file`.
 	SecretKeyFile string `koanf:"secret_key_file" kind:"rocketmq" format:"path" file:"true"`
 
 	// JetStream stream that must store the messages. Required.
@@ -403,9 +404,11 @@ type Upstream struct {
 	// Credentials file, as written by nsc, or a file that holds only an nkey seed.
 	Credentials string `koanf:"credentials" kind:"nats" format:"path" file:"true"`
 	// User name.
-	User string `koanf:"user" kind:"nats,kafka,mqtt,http"`
+	User string `koanf:"user"`
 	// Password of `user`.
-	Password string `koanf:"password" kind:"nats,kafka,mqtt,http" secret:"true"`
+	Password string `koanf:"password" secret:"true"`
+	// File that holds the password, instead of `password`. It is read again when it changes.
+	PasswordFile string `koanf:"password_file" format:"path" file:"true"`
 	// Prefix of the subjects on which the sidecar receives responses.
 	InboxPrefix string `koanf:"inbox_prefix" kind:"nats" default:"_INBOX"`
 	// Start with the TLS handshake, for a server with `handshake_first`. Implies TLS.
@@ -458,7 +461,7 @@ type Upstream struct {
 	FreshShare int64 `koanf:"fresh_share" default:"30" reload:"live" overlay:"true"`
 	// Time without progress after which the state is `stalled`. Any data transfer counts as progress. At least `timeout`.
 	StallAfter Duration `koanf:"stall_after" default:"1m" reload:"live"`
-	// How long the upstream must fail before lanes use a failover upstream.
+	// How long the upstream must fail before routes use a failover upstream.
 	FailoverAfter Duration `koanf:"failover_after" default:"30s" reload:"live"`
 }
 

@@ -131,9 +131,9 @@ func TestWeakFailOverHasNotes(t *testing.T) {
 		"give each node":             sidecarWith("role: auto, " + localThree),
 		"streams[1].ack: is written": sidecarWith(safe, "sidecar.streams=[{name: a, topics: [a], ack: flushed}, {name: b, topics: [b], ack: written}]"),
 		"is memory":                  sidecarWith(safe, "sidecar.streams=[{name: a, topics: [a], ack: memory}]"),
-		"sent to /run/h.sock":        sidecarWith(safe, "sidecar.doors.http.unix.path=/run/h.sock"),
-		"sent to /run/m.sock":        sidecarWith(safe, "sidecar.doors.mqtt.listen=unix:/run/m.sock"),
-		"this host's files":          sidecarWith(safe, "sidecar.doors.tail.files=[{paths: [/var/log/a], topic: a}]"),
+		"sent to /run/h.sock":        sidecarWith(safe, "sidecar.inputs.http.unix.path=/run/h.sock"),
+		"sent to /run/m.sock":        sidecarWith(safe, "sidecar.inputs.mqtt.listen=unix:/run/m.sock"),
+		"this host's files":          sidecarWith(safe, "sidecar.inputs.tail.files=[{paths: [/var/log/a], topic: a}]"),
 	} {
 		if notes := load(t, Loader{Set: set}).Notes(); len(notes) != min(len(want), 1) || !strings.Contains(strings.Join(notes, ""), want) {
 			t.Errorf("%q: want %q, have %q", set, want, notes)

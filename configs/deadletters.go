@@ -11,7 +11,7 @@ type DeadLetters struct {
 	MaxBytes Size `koanf:"max_bytes" default:"64MiB"`
 	// Limit on the number of dead letters. A bundle of them counts as one.
 	MaxMessages int64 `koanf:"max_messages" default:"10000" range:"1,100000"`
-	// Topic that receives a notice of each dead letter. A lane must forward it.
+	// Topic that receives a notice of each dead letter. A route must forward it.
 	ForwardTopic string `koanf:"forward_topic"`
 }
 
@@ -23,7 +23,7 @@ func (k *checker) deadLetters(s *Sidecar) {
 	}
 	forwards := func(l Lane) bool { return covered(d.ForwardTopic, l.Topics) != "" }
 	if d.ForwardTopic != "" && k.ordinaryTopic(key+".forward_topic", d.ForwardTopic) && !slices.ContainsFunc(s.Lanes, forwards) {
-		k.failf(key+".forward_topic", "no lane forwards %s; add it to the topics of a lane", d.ForwardTopic)
+		k.failf(key+".forward_topic", "no route forwards %s; add it to the topics of a route", d.ForwardTopic)
 	}
 }
 

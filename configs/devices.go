@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/net/listen"
+	"github.com/sluicemq/sluice/internal/text/keynames"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/tail"
 	"github.com/sluicemq/sluice/sockets"
@@ -20,8 +21,8 @@ type MQTTDoor struct {
 	Listen string `koanf:"listen" format:"path"`
 	// With a certificate, the listener accepts TLS only.
 	TLS TLS `koanf:"tls"`
-	// Where published messages are stored. The first matching route applies.
-	Routes []MQTTRoute `koanf:"routes" default:"[{filter: '#', topic: mqtt}]" reload:"live" explicit:"to use the default route, write it out"`
+	// The local topics in which published messages are stored. The first mapping whose filter matches applies.
+	Routes []MQTTRoute `koanf:"topic_map" default:"[{filter: '#', topic: mqtt}]" reload:"live" explicit:"to use the default mapping, write it out"`
 	// Local topics that are published to MQTT subscribers.
 	Feeds []MQTTFeed `koanf:"feeds"`
 	// Largest PUBLISH packet.
@@ -118,9 +119,9 @@ func (k *checker) deviceDoors(d *Doors) (anyOpen bool) {
 		open        bool
 		check       func(key string, d *Doors)
 	}{
-		{"sidecar.doors.mqtt", "listen", d.MQTT.Listen != "", k.mqttDoor},
-		{"sidecar.doors.syslog", "udp, tcp or unix", d.Syslog.UDP+d.Syslog.TCP+d.Syslog.Unix != "", k.syslogDoor},
-		{"sidecar.doors.tail", "files", len(d.Tail.Files) > 0, k.tailDoor},
+		{"sidecar.inputs.mqtt", "listen", d.MQTT.Listen != "", k.mqttDoor},
+		{"sidecar.inputs.syslog", "udp, tcp or unix", d.Syslog.UDP+d.Syslog.TCP+d.Syslog.Unix != "", k.syslogDoor},
+		{"sidecar.inputs.tail", "files", len(d.Tail.Files) > 0, k.tailDoor},
 	} {
 		if door.open {
 			anyOpen = true
@@ -148,7 +149,7 @@ func (k *checker) strayKey(door string) string {
 		return ""
 	}
 	if defaults, err := (Loader{}).Load(); err == nil {
-		for _, key := range Diff(defaults, k.c).Keys() {
+		for _, key := range keynames.AllCurrent(Diff(defaults, k.c).Keys()) {
 			if strings.HasPrefix(key, door+".") {
 				return key
 			}
@@ -161,7 +162,7 @@ func (k *checker) mqttDoor(key string, doors *Doors) {
 	d := &doors.MQTT
 	k.tls(key+".tls", d.TLS)
 	for i, r := range d.Routes {
-		at := fmt.Sprintf("%s.routes[%d]", key, i)
+		at := fmt.Sprintf("%s.topic_map[%d]", key, i)
 		if err := mqtt.Route(r).Check(); k.ordinaryTopic(at+".topic", r.Topic) && err != nil {
 			k.failf(at+".filter", "%v", err)
 		}

@@ -3,14 +3,14 @@ package configs
 import "testing"
 
 func TestValidateDeviceDoors(t *testing.T) {
-	const m, s, f = "sidecar.doors.mqtt.", "sidecar.doors.syslog.", "sidecar.doors.tail."
+	const m, s, f = "sidecar.inputs.mqtt.", "sidecar.inputs.syslog.", "sidecar.inputs.tail."
 	const mqtt, udp, files = m + "listen=127.0.0.1:1883", s + "udp=127.0.0.1:514", f + "files=[{paths: [/a/*.log], topic: a}]"
 	validate(t, []validation{
 		{"defaults", []string{mqtt, udp, files}, ""},
-		{"only files", []string{files, "sidecar.doors.rocketmq.listen=", "sidecar.doors.http.listen="}, ""},
+		{"only files", []string{files, "sidecar.inputs.rocketmq.listen=", "sidecar.inputs.http.listen="}, ""},
 		{"shut door", []string{m + "routes=[{filter: a, topic: a}]"}, "while the input is disabled"},
 		{"port of another door", []string{m + "listen=127.0.0.1:9801"}, "uses the port of"},
-		{"socket of another door", []string{m + "listen=unix:/run/a.sock", "sidecar.doors.http.unix.path=/run//a.sock"}, "is already used by sidecar.doors.http.unix.path"},
+		{"socket of another door", []string{m + "listen=unix:/run/a.sock", "sidecar.inputs.http.unix.path=/run//a.sock"}, "is already used by sidecar.inputs.http.unix.path"},
 		{"bad filter", []string{mqtt, m + "routes=[{filter: 'a/#/b', topic: a}]"}, "no MQTT topic filter"},
 		{"hidden route", []string{mqtt, m + "routes=[{filter: '+/#', topic: a}, {filter: 'a/#', topic: b}]"}, "never reached"},
 		{"wider route", []string{mqtt, m + "routes=[{filter: 'a/+/#', topic: a}, {filter: '+', topic: a}, {filter: 'a/#', topic: b}]"}, ""},

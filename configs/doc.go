@@ -17,11 +17,29 @@
 // write a list with commas or in YAML flow style, `[{topics: [a], upstream: core}]`, and a controller's peers as
 // `a=h1:9879,b=h2:9879,c=h3:9879`.
 //
-// An unknown key or `SLUICE_` variable is an error that names the nearest known one. With an invalid configuration,
-// Sluice exits with code 2 before it opens a store.
+// An unknown key is an error, and so is a `SLUICE_` variable that resembles a key. Any other, such as `SLUICE_VERSION`, is
+// ignored with a warning. With an invalid configuration, Sluice exits with code 2 before it opens a store.
+//
+// Sluice warns about a section that has no effect, such as `sidecar` in a core's file or an upstream that no route uses,
+// and about a filter that looks mistyped. It still starts, but `sluice config check --strict` fails.
+//
+// Three keys have a second name, which works in every source: `doors` for `inputs`, `lanes` for `routes`, and in the MQTT
+// input `routes` for `topic_map`. JSON output, metrics and the Go API use the second names.
 //
 // RocketMQ's tools can change some settings of a running server; see docs/reference/protocol.md#operators. Such a change
 // survives restarts, until the setting changes in the file.
+//
+// # Upstreams
+//
+// An upstream needs no `kind` if one of these rules gives it. The first that applies decides.
+//
+//  1. The `url` begins with `nats://`, `kafka://`, `mqtt://`, `mqtts://`, `http://` or `https://`. A Sluice core, `sluice://`,
+//     is of kind `rocketmq`.
+//  2. The upstream has a key that only one kind has, such as `namesrv` or `stream`.
+//  3. It has no `url`, as with only a `token`. It is then of kind `rocketmq`.
+//
+// Several kinds use `tls://` and `wss://`, so those do not tell the kind. Every kind logs in with `user`, and
+// `password` or `password_file`.
 //
 // # Values
 //
@@ -144,7 +162,7 @@
 //	kind      the only upstream kinds that have the key; default_KIND is the default for one kind
 //	oneof     the allowed values, separated by ","; synonyms follow a value after "|"
 //	range     "least,most" for a number, size or duration
-//	format    "path" (~ is expanded), "template" (of a lane) or "text"; list items may then contain , and ;
+//	format    "path" (~ is expanded), "template" (of a route) or "text"; list items may then contain , and ;
 //	join      a string may be written as a list, whose items are joined with this separator
 //	overlay   "true": an Overlay may set the key, and all below it
 //	secret    "true": the value is masked, and may be a ${file:…} or ${credential:…} reference

@@ -3,14 +3,14 @@ package configs
 import "testing"
 
 func TestValidateDoors(t *testing.T) {
-	const http, rocket = "sidecar.doors.http.", "sidecar.doors.rocketmq."
+	const http, rocket = "sidecar.inputs.http.", "sidecar.inputs.rocketmq."
 	validate(t, []validation{
 		{"a socket alone", []string{http + "listen=", rocket + "listen=", http + "unix.path=/run/s"}, ""},
 		{"allowed hosts", []string{http + "allowed_hosts=panel.example,*.edge.example"}, ""},
 		{"an allowed host with a port", []string{http + "allowed_hosts=panel.example:9801"}, "without scheme or port"},
-		{"a socket as port", []string{http + "listen=unix:/run/s"}, "set sidecar.doors.http.unix.path"},
+		{"a socket as port", []string{http + "listen=unix:/run/s"}, "set sidecar.inputs.http.unix.path"},
 		{"relative path", []string{http + "unix.path=s"}, "want an absolute path"},
-		{"one socket for two", []string{http + "unix.path=/s", rocket + "unix.path=/s"}, "is already used by sidecar.doors.rocketmq.unix.path"},
+		{"one socket for two", []string{http + "unix.path=/s", rocket + "unix.path=/s"}, "is already used by sidecar.inputs.rocketmq.unix.path"},
 		{"peers without a socket", []string{http + "unix.users=root"}, "no effect"},
 		{"limits of a shut door", []string{http + "listen=", http + "limits.messages=1"}, "no effect"},
 		{"negative rate", []string{rocket + "limits.messages=-1"}, "or 0 for no limit"},

@@ -69,7 +69,7 @@ func (k *checker) rocketDownlink(key string, d Downlink) {
 	if !strings.Contains(d.From, "*") || checkPattern(d.From) != nil || d.From[0] == '%' {
 		k.ordinaryTopic(key+".from", d.From)
 	} else if d.To != "" {
-		k.failf(key+".to", "cannot be used with the pattern %q, whose topics keep their names; a lane can rename them", d.From)
+		k.failf(key+".to", "cannot be used with the pattern %q, whose topics keep their names; a route can rename them", d.From)
 	}
 	for _, name := range sortedKeys(k.c.Sidecar.Downlinks) {
 		other := k.c.Sidecar.Downlinks[name]

@@ -36,7 +36,7 @@ func TestDownlinksAndDeadLetters(t *testing.T) {
 		{"one group twice", rocket("from: c, group: g}, e: {upstream: core, from: c, group: g"), "each would miss messages"},
 		{"unbounded letters", []string{"sidecar.dead_letters.max_messages=0"}, "want 1 to"},
 		{"notices", []string{"sidecar.dead_letters.forward_topic=refusals"}, ""},
-		{"notices that stay", []string{"sidecar.dead_letters.forward_topic=refusals", "sidecar.lanes=[{topics: [a], upstream: core}]"}, "no lane forwards"},
+		{"notices that stay", []string{"sidecar.dead_letters.forward_topic=refusals", "sidecar.routes=[{topics: [a], upstream: core}]"}, "no route forwards"},
 	})
 }
 

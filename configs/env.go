@@ -3,8 +3,9 @@ package configs
 import (
 	"fmt"
 	"regexp"
-	"sort"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 // envPrefix begins the name of every variable that is configuration.
@@ -34,6 +35,16 @@ func variableName(key string) string {
 	return envPrefix + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(key))
 }
 
+// currentVariable is keynames.Current for the name of a variable.
+func currentVariable(name string) string {
+	for _, r := range keynames.Renames {
+		if original := variableName(r.Original); strings.HasPrefix(name+"_", original+"_") {
+			name = variableName(r.Current) + name[len(original):]
+		}
+	}
+	return name
+}
+
 // variables lists what can be set, with the table elements that exist so far.
 func (b *layers) variables() variables {
 	v := variables{byName: map[string][]variable{}}
@@ -60,6 +71,7 @@ func (b *layers) variables() variables {
 
 // lookup finds the key of a variable. No node and no error: the variable is none of ours.
 func (v variables) lookup(name string) (string, *node, error) {
+	name = currentVariable(name)
 	found := v.byName[name]
 	switch {
 	case len(found) == 1:
@@ -76,7 +88,7 @@ func (v variables) lookup(name string) (string, *node, error) {
 			}
 		}
 	}
-	return "", nil, fmt.Errorf("unknown variable; the nearest known one is %s", nearest(name, v.names()))
+	return "", nil, v.explainUnknown(name)
 }
 
 // newElement reads "MY_CORE_TLS_CA" as the key tls.ca of a new element my_core: the longest key
@@ -95,13 +107,4 @@ func newElement(t variable, rest string) (string, *node) {
 		return "", nil
 	}
 	return join(join(t.key, bestName), bestKey), best
-}
-
-func (v variables) names() []string {
-	names := make([]string, 0, len(v.byName))
-	for name := range v.byName {
-		names = append(names, name)
-	}
-	sort.Strings(names)
-	return names
 }

@@ -77,9 +77,9 @@ func TestPlaceholders(t *testing.T) {
 		{"broker.max_message: ${N}Mi", "broker.max_message", "7MiB"},
 		{"broker.trace_topic: ${ON}", "broker.trace_topic", "true"},
 		{"broker.namesrv: [${HUB}:1, ${HUBS}]", "broker.namesrv", "[hub:1 a:1 b:2]"},
-		{"sidecar.doors.mqtt.listen: unix:~/s", "sidecar.doors.mqtt.listen", "unix:/home/u/s"},
-		{"sidecar.doors.tail.files: [{topic: t, paths: '~/a;b, ~/c'}]", "sidecar.doors.tail.files[0].paths", "[/home/u/a;b /home/u/c]"},
-		{"sidecar.lanes: [{topics: a, upstream: core, set: ['p=${HUB},${property.p};']}]", "sidecar.lanes[0].set", "[p=hub,${property.p};]"},
+		{"sidecar.inputs.mqtt.listen: unix:~/s", "sidecar.inputs.mqtt.listen", "unix:/home/u/s"},
+		{"sidecar.inputs.tail.files: [{topic: t, paths: '~/a;b, ~/c'}]", "sidecar.inputs.tail.files[0].paths", "[/home/u/a;b /home/u/c]"},
+		{"sidecar.routes: [{topics: a, upstream: core, set: ['p=${HUB},${property.p};']}]", "sidecar.routes[0].set", "[p=hub,${property.p};]"},
 	})
 	checkForms(t, "a.yaml", []form{{admin("${SLUICE_PW}"), password, "x"}}, "SLUICE_PW=x")
 	checkForms(t, "a.yaml", []form{{"broker.id: ${UNSET}", "broker.id", "7"}}, "SLUICE_BROKER_ID=${N}")
@@ -158,8 +158,8 @@ func TestYAMLErrorsNameLineAndCause(t *testing.T) {
 		"data: ~":                                         "quotes",
 		"broker.listen: [::1]:1":                          "IPv6",
 		"log.level: info\nlog: {level: warn}":             ":2: log.level: given twice",
-		"log.levle: info":                                 "nearest known key is log.level",
-		"sidecar.lanes[1].upstream: core":                 "without gaps",
+		"log.levle: info":                                 "did you mean log.level?",
+		"sidecar.routes[1].upstream: core":                "without gaps",
 		"common: &c {id: 1}":                              "x-common",
 		"brokerName: b":                                   "write broker.name",
 		"brokerName=b\nbrokerId=0":                        ".conf",
@@ -170,8 +170,8 @@ func TestYAMLErrorsNameLineAndCause(t *testing.T) {
 		admin("@hunter2"):                                 "quotes",
 		admin("a,hunter2"):                                "quotes",
 		"access.admin: {password:hunter2}":                "colon and a space",
-		"sidecar.upstreams.core: {kind: nats, stream: S, url: 'nats://u:hunter2,x@h'}":                               "percent-encode",
-		"x-t: &t [" + strings.Repeat("a,", 500) + "]\nsidecar.lanes: [" + strings.Repeat("{topics: *t},", 500) + "]": "expands to more than",
+		"sidecar.upstreams.core: {kind: nats, stream: S, url: 'nats://u:hunter2,x@h'}":                                "percent-encode",
+		"x-t: &t [" + strings.Repeat("a,", 500) + "]\nsidecar.routes: [" + strings.Repeat("{topics: *t},", 500) + "]": "expands to more than",
 	})
 }
 
@@ -244,7 +244,7 @@ func TestWarnings(t *testing.T) {
 		{"a.conf", "namesrvAddr=[::1]:1;localhost:1", ""},
 		{"a.conf", "brokerId=0\nAuthenticationEnable=true", "nearest known property is authenticationEnabled"},
 		{"a.yaml", "broker: {namesrv: hub:1, advertise: localhost:1}", "broker.advertise"},
-		{"a.yaml", "broker.namesrv: hub:1\nroles: sidecar", ""},
+		{"a.yaml", "broker.namesrv: hub:1\nroles: sidecar", "broker: has no effect, because roles does not include broker"},
 		{"a.yaml", "\n", "is empty"},
 		{"a.yaml", admin("${file:" + write(t, "x\n  \n") + "}"), ""},
 		{"a.yaml", admin("${file:" + write(t, "x \n") + "}"), "white space"},
@@ -267,7 +267,7 @@ func TestShowPrintsALoadableFile(t *testing.T) {
 data: $${N}
 sidecar.edge_id: "null"
 sidecar.streams: [{name: default}]
-sidecar.doors: {mqtt: {listen: "[::1]:1", routes: []}, tail.files: [{paths: ["/a,b"], topic: t}]}
+sidecar.inputs: {mqtt: {listen: "[::1]:1", routes: []}, tail.files: [{paths: ["/a,b"], topic: t}]}
 sidecar.upstreams.core: {kind: nats, url: nats://a, stream: S, timeout: 5m, profiles: [{name: lte}]}
 `)) {
 		c := load(t, Loader{File: file, Outside: true})
@@ -280,7 +280,7 @@ sidecar.upstreams.core: {kind: nats, url: nats://a, stream: S, timeout: 5m, prof
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add("x-a: &a {id: ${N:-1}}\nbroker: {<<: [*a], store.dir: ~/d}\nsidecar.lanes[0].topics: a;b\n---\n")
+	f.Add("x-a: &a {id: ${N:-1}}\nbroker: {<<: [*a], store.dir: ~/d}\nsidecar.routes[0].topics: a;b\n---\n")
 	f.Add("brokerName \\u0061\\\n b\nlistenPort:${N}\ninitAuthenticationUser=${LOGIN}")
 	f.Fuzz(func(t *testing.T, content string) {
 		for _, name := range []string{"a.yaml", "a.conf"} {

@@ -54,7 +54,11 @@ func (k *checker) rocketMQAddresses(key string, u Upstream) {
 		return
 	}
 	if u.URL == "" {
-		if len(u.Namesrv) == 0 {
+		switch {
+		case len(u.Namesrv) > 0:
+		case k.c.Origin(key+".kind") == inferredOrigin:
+			k.failf(key, "has no address; give it a url, a namesrv or a token; %s", enroll.MountAdvice(k.c.Data))
+		default:
 			k.failf(key+".namesrv", "must be given for kind rocketmq, unless url names a gateway or there is a token; %s", enroll.MountAdvice(k.c.Data))
 		}
 		return
@@ -67,8 +71,8 @@ func (k *checker) rocketMQAddresses(key string, u Upstream) {
 		k.failf(key+".url", "%s", err)
 	case (u.TLS != ClientTLS{}) && slices.ContainsFunc(urls, func(g gateway.URL) bool { return !g.Encrypted }):
 		k.failf(key+".url", "ws:// is not encrypted, so the keys in tls have no effect; use wss://")
-	case urls[0].Enrolled && (u.TLS != ClientTLS{} || u.AccessKey != ""):
-		k.failf(key+".url", "an edge that has joined uses its own certificate, so tls and access_key have no effect; remove them")
+	case urls[0].Enrolled && (u.TLS != ClientTLS{} || u.Login().User != ""):
+		k.failf(key+".url", "an edge that has joined uses its own certificate, so tls and user have no effect; remove them")
 	}
 }
 
@@ -98,6 +102,7 @@ func (c *Config) completeUpstreams(expansions map[string]expansion, outside bool
 			url = c.Origin(key + ".token").Source
 		}
 		if u.Kind == KindRocketMQ {
+			c.overrideLogin(key, &u)
 			c.completeEnrollment(key+".token", &u, expansions[key+".token"], outside)
 		}
 		if u.Kind == KindRocketMQ && u.URL != "" && len(u.Namesrv) > 0 {

@@ -16,7 +16,7 @@ func TestGatewayKeys(t *testing.T) {
 		{withURL, core + "tls={enabled: false, ca: ca.pem}", "", "is false"},
 		{withURL, "sidecar.upstreams.core={url: 'wss://a', namesrv: ['a:1']}", "", "want namesrv or url, not both"},
 		{"", "sidecar.upstreams.core={url: 'ws://a', tls: {enabled: true}}", "", "ws:// is not encrypted"},
-		{"", core + "url=nats://a", "", "is not a gateway's URL"},
+		{"", core + "url=tcp://a", "", "is not a gateway's URL"},
 		{"roles: [sidecar]", "gateway.listen=0.0.0.0:443", "", "needs the role namesrv or broker"},
 		{"", "gateway.listen=0.0.0.0:9876", "", "uses the port of namesrv.listen"},
 		{"", "gateway.tls.cert=core.pem", "", "want both cert and key"},

@@ -35,7 +35,7 @@ func (k *checker) grpc() {
 	switch {
 	case k.c.GRPCRole() != "":
 	case k.c.Has(RoleSidecar):
-		k.failf("grpc.listen", "gRPC clients use the sidecar's RocketMQ input, which is disabled; set sidecar.doors.rocketmq.listen or unix.path")
+		k.failf("grpc.listen", "gRPC clients use the sidecar's RocketMQ input, which is disabled; set sidecar.inputs.rocketmq.listen or unix.path")
 	case !k.c.Cluster.Declared(): // a witness shares the members' file
 		k.failf("grpc.listen", "needs the role broker or sidecar")
 	}

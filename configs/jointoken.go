@@ -66,17 +66,17 @@ func (c *Config) isExample(u *Upstream) bool {
 			return false
 		}
 	}
-	return slices.Equal(u.Namesrv, []string{exampleNamesrv}) && u.URL+u.AccessKey == "" && u.TLS == ClientTLS{}
+	return slices.Equal(u.Namesrv, []string{exampleNamesrv}) && u.URL+u.Login().User == "" && u.TLS == ClientTLS{}
 }
 
-// omitEnrollment removes the digests of join tokens and of the URLs derived from them. A pair has one identity,
+// omitEnrollment removes join tokens and the URLs derived from them. A pair has one identity,
 // whichever tokens its hosts still have.
-func (c *Config) omitEnrollment(digests map[string]string) {
+func (c *Config) omitEnrollment(values map[string]string) {
 	for name, u := range c.Sidecar.Upstreams {
 		if key := "sidecar.upstreams." + name; gateway.IsEnrolled(u.URL) {
-			delete(digests, key+".token")
+			delete(values, key+".token")
 			if c.Origin(key+".url").Source == FromDefault {
-				delete(digests, key+".url")
+				delete(values, key+".url")
 			}
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/text/hint"
 )
 
 // upstreamSchema describes one upstream; its tags say which keys belong to which kind.
@@ -13,17 +15,18 @@ func upstreamSchema() *node { return newSchema().lookup("sidecar.upstreams").ele
 // An upstreamKind has the checks that depend on an upstream's protocol. Its constructor is in cmd/internal/node,
 // so that this package imports no driver.
 type upstreamKind struct {
+	schemes  []string // those of its URLs that name the protocol, and not only a transport
 	check    func(k *checker, key string, u Upstream)
 	downlink func(k *checker, key string, d Downlink) // nil: the kind has no downlinks
 }
 
 // upstreamKinds has a row for each value of Upstream.Kind.
 var upstreamKinds = map[string]upstreamKind{
-	KindRocketMQ: {check: (*checker).rocketMQ, downlink: (*checker).rocketDownlink},
-	KindNATS:     {check: (*checker).nats, downlink: (*checker).natsDownlink},
-	KindKafka:    {check: (*checker).kafka},
-	KindMQTT:     {check: (*checker).mqttUpstream},
-	KindHTTP:     {check: (*checker).httpUpstream},
+	KindRocketMQ: {schemes: []string{"sluice"}, check: (*checker).rocketMQ, downlink: (*checker).rocketDownlink},
+	KindNATS:     {schemes: []string{"nats"}, check: (*checker).nats, downlink: (*checker).natsDownlink},
+	KindKafka:    {schemes: []string{"kafka", "plaintext", "sasl_plaintext", "sasl_ssl"}, check: (*checker).kafka},
+	KindMQTT:     {schemes: []string{"mqtt", "mqtts"}, check: (*checker).mqttUpstream},
+	KindHTTP:     {schemes: []string{"http", "https"}, check: (*checker).httpUpstream},
 }
 
 // kindNames lists the kinds that match, as "a, b or c".
@@ -35,7 +38,8 @@ func kindNames(match func(upstreamKind) bool) string {
 
 func (k *checker) upstream(key string, u Upstream) {
 	if u.Kind == "" {
-		k.failf(key+".kind", "must be given: %s", kindNames(func(upstreamKind) bool { return true }))
+		k.failf(key+".kind", "must be given: %s; only a url that begins with sluice://, nats://, kafka://, mqtt(s):// or http(s):// implies it",
+			kindNames(func(upstreamKind) bool { return true }))
 		return
 	}
 	upstreamSchema().walk("", func(name string, n *node) {
@@ -46,6 +50,7 @@ func (k *checker) upstream(key string, u Upstream) {
 	if kind, ok := upstreamKinds[u.Kind]; ok {
 		kind.check(k, key, u)
 	}
+	k.login(key, u)
 	k.clientTLS(key+".tls", u.TLS)
 	k.link(key, u)
 	k.positive(key+".timeout", u.Timeout)
@@ -61,7 +66,6 @@ func (k *checker) upstream(key string, u Upstream) {
 func (k *checker) rocketMQ(key string, u Upstream) {
 	k.rocketMQAddresses(key, u)
 	k.word(key+".group", u.Group)
-	k.secret(key, "access_key", u.AccessKey, "secret_key", u.SecretKey, u.SecretKeyFile)
 }
 
 func (k *checker) nats(key string, u Upstream) {
@@ -90,7 +94,7 @@ func (k *checker) nats(key string, u Upstream) {
 	}
 	k.createStream(key, u)
 	ways := 0
-	for _, given := range []bool{u.Credentials != "", u.User != "" || u.Password != "", u.Token != ""} {
+	for _, given := range []bool{u.Credentials != "", u.User != "" || u.hasPassword(), u.Token != ""} {
 		if given {
 			ways++
 		}
@@ -98,7 +102,7 @@ func (k *checker) nats(key string, u Upstream) {
 	if ways > 1 {
 		k.failf(key, "set only one of credentials, user with password, and token")
 	}
-	if (u.User == "") != (u.Password == "") {
+	if (u.User != "") != u.hasPassword() {
 		k.failf(key+".user", "want both user and password, or neither")
 	}
 }
@@ -125,11 +129,15 @@ func (k *checker) clientTLS(key string, t ClientTLS) {
 
 func (k *checker) lanes(s *Sidecar) {
 	if len(s.Lanes) == 0 && k.c.Has(RoleSidecar) {
-		k.failf("sidecar.lanes", "no lanes: nothing would ever be forwarded")
+		k.failf("sidecar.routes", "no routes: nothing would ever be forwarded")
+	}
+	if _, hasCore := s.Upstreams[defaultUpstream]; !hasCore && len(s.Upstreams) > 1 && k.c.hasDefaultRoute() {
+		k.clash(routesKey, upstreamsKey, `must be given for several upstreams, as in routes: [{topics: ["*"], upstream: %s}]`, sortedKeys(s.Upstreams)[0])
+		return
 	}
 	earlier := map[string][]string{} // patterns by upstream
 	for i, lane := range s.Lanes {
-		key := fmt.Sprintf("sidecar.lanes[%d]", i)
+		key := fmt.Sprintf("sidecar.routes[%d]", i)
 		if _, ok := s.Upstreams[lane.Upstream]; !ok {
 			k.failf(key+".upstream", "%s", unknownUpstream(lane.Upstream, sortedKeys(s.Upstreams)))
 		}
@@ -156,7 +164,10 @@ func unknownUpstream(name string, known []string) string {
 	case name == "":
 		return "must be given: one of " + strings.Join(known, ", ")
 	}
-	return fmt.Sprintf("no upstream is named %q; the nearest is %s", name, nearest(name, known))
+	if meant := hint.Nearest(name, known); meant != "" {
+		return fmt.Sprintf("no upstream is named %q; the nearest is %s", name, meant)
+	}
+	return fmt.Sprintf("no upstream is named %q; want one of %s", name, strings.Join(known, ", "))
 }
 
 // checkPattern accepts topic names in which "*" stands for any run of characters.

@@ -62,9 +62,9 @@ func (k *checker) failover(key string, s *Sidecar, lane Lane) {
 		case !known:
 			k.failf(key, "%s", unknownUpstream(name, sortedKeys(s.Upstreams)))
 		case name == lane.Upstream || slices.Contains(lane.Failover[:i], name):
-			k.failf(key, "%s is named twice in this lane", name)
+			k.failf(key, "%s is named twice in this route", name)
 		case !slices.ContainsFunc(lane.Topics, func(pattern string) bool { return covered(pattern, own) == "" }):
-			k.failf(key, "%s has no effect: another lane already sends these topics to it", name)
+			k.failf(key, "%s has no effect: another route already sends these topics to it", name)
 		}
 	}
 }

@@ -19,8 +19,8 @@ func TestLinksAndLanesAreChecked(t *testing.T) {
 		{"", "failover: [c]", `no upstream is named "c"`},
 		{"", "failover: [a]", "named twice"},
 		{"", "failover: [b]}, {topics: ['*'], upstream: b", "has no effect"},
-		{"", "filter: 'a >'", "lanes[0].filter"},
-		{"", "rename: '{tag}'", "lanes[0].rename"},
+		{"", "filter: 'a >'", "routes[0].filter"},
+		{"", "rename: '{tag}'", "routes[0].rename"},
 	} {
 		_, err := Loader{File: write(t, `
 sidecar:

@@ -38,17 +38,17 @@ func TestTableNamesOnlyKeysThatExist(t *testing.T) {
 }
 
 func TestSharedSocketIsReportedOnce(t *testing.T) {
-	_, err := Loader{Set: []string{"sidecar.doors.rocketmq.unix.path=/s", "sidecar.doors.http.unix.path=/s"}}.Load()
+	_, err := Loader{Set: []string{"sidecar.inputs.rocketmq.unix.path=/s", "sidecar.inputs.http.unix.path=/s"}}.Load()
 	if problems, _ := errors.AsType[Problems](err); len(problems) != 1 {
 		t.Errorf("want one problem, have: %v", err)
 	}
 }
 
 func TestValidateListeners(t *testing.T) {
-	const syslog = "sidecar.doors.syslog."
+	const syslog = "sidecar.inputs.syslog."
 	validate(t, []validation{
 		{"one port for TCP and UDP", []string{syslog + "tcp=127.0.0.1:514", syslog + "udp=127.0.0.1:514"}, ""},
-		{"one file for streams and datagrams", []string{syslog + "unix=/s", "sidecar.doors.mqtt.listen=unix:/s"}, "is already used by"},
+		{"one file for streams and datagrams", []string{syslog + "unix=/s", "sidecar.inputs.mqtt.listen=unix:/s"}, "is already used by"},
 		{"port of an absent role", []string{"roles=namesrv", "admin.listen=127.0.0.1:10911"}, ""},
 		{"port of disabled replication", []string{"admin.listen=127.0.0.1:10912"}, ""},
 		{"admin on the VIP port", []string{"admin.listen=127.0.0.1:10909"}, ""},

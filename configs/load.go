@@ -14,6 +14,7 @@ import (
 	"github.com/knadh/koanf/providers/rawbytes"
 	"github.com/knadh/koanf/v2"
 
+	"github.com/sluicemq/sluice/internal/text/keynames"
 	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
@@ -83,7 +84,7 @@ func underlying(err error) error {
 func (l Loader) fileLayers(file []byte) (*layers, error) {
 	b := &layers{
 		schema: newSchema(), tree: map[string]any{}, env: newEnvironment(l.Environ),
-		origins: map[string]Origin{}, expansions: map[string]expansion{},
+		origins: map[string]Origin{}, expansions: map[string]expansion{}, unknownVariables: map[string]error{},
 	}
 	if err := b.yaml([]byte(DefaultYAML()), Origin{Source: FromDefault}); err != nil {
 		return nil, err
@@ -119,6 +120,7 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	if err := b.overlay(overlay); err != nil {
 		return nil, err
 	}
+	b.inferKinds()
 	b.reportExpansions(l.Outside)
 	if err := b.problems.err(); err != nil {
 		return nil, err
@@ -137,10 +139,13 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 		return nil, err
 	}
 	c.completeUpstreams(b.expansions, l.Outside)
+	c.routeToSoleUpstream()
+	c.warnOfUnusedSections(isBrokerConf(l.File))
 	c.warnOfLoopback(isBrokerConf(l.File))
 	c.warnOfReplication()
 	c.warnOfController()
 	c.warnOfDownlinks()
+	c.warnOfTopicMap()
 	return c, c.Validate()
 }
 
@@ -151,7 +156,7 @@ type layers struct {
 	tree             map[string]any
 	origins          map[string]Origin
 	expansions       map[string]expansion
-	unknownVariables Problems
+	unknownVariables map[string]error // by name
 	problems         Problems
 	notes            []string
 	unread           []string
@@ -172,8 +177,14 @@ func (b *layers) reportExpansions(outside bool) {
 			b.notes = append(b.notes, Problem{key, origin, e.warning}.String())
 		}
 	}
-	for _, p := range b.unknownVariables {
-		if !b.env.referenced[p.Origin.Name] {
+	for _, name := range sortedKeys(b.unknownVariables) {
+		err := b.unknownVariables[name]
+		p := Problem{Origin: Origin{Source: FromEnv, Name: name}, Text: err.Error()}
+		switch {
+		case b.env.referenced[name]:
+		case errors.Is(err, errForeignVariable):
+			b.notes = append(b.notes, p.String())
+		default:
 			b.problems = append(b.problems, p)
 		}
 	}
@@ -233,7 +244,7 @@ func (b *layers) environ(environ []string) error {
 			s.at.Name = name
 			key, n, err := names.lookup(name)
 			if err != nil {
-				b.unknownVariables = append(b.unknownVariables, Problem{Origin: s.at, Text: err.Error()})
+				b.unknownVariables[name] = err
 			}
 			if n == nil {
 				return "", nil
@@ -264,7 +275,7 @@ func (b *layers) set(flags []string) error {
 		s := b.newSource(Origin{Source: FromSet})
 		flat := map[string]any{}
 		key, raw, found := strings.Cut(flag, "=")
-		key = strings.TrimSpace(key)
+		key = keynames.Current(strings.TrimSpace(key))
 		if !found || key == "" {
 			s.problem("", 0, "%q is not key=value", keyPrefix(flag))
 		} else if n := s.find(key); n != nil {
@@ -290,7 +301,7 @@ func (s *source) find(key string) *node {
 		}
 		child := n.child(name)
 		if child == nil {
-			s.problem(key, 0, "unknown key; the nearest known key is %s", nearestKey(s.schema, n, at, name))
+			s.problem(key, 0, "%s", unknownKeyText(at, name))
 			return nil
 		}
 		if n.kind == table && !elementName.MatchString(name) {

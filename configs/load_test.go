@@ -104,7 +104,7 @@ sidecar:
 	if jet.Subject != "{stream}.{topic}" || jet.Group != "" || jet.Backoff.Max.String() != "15s" {
 		t.Errorf("jet: %+v", jet)
 	}
-	if got := c.Origin("sidecar.lanes[0].topics").Line; got != 5 {
+	if got := c.Origin("sidecar.routes[0].topics").Line; got != 5 {
 		t.Errorf("topics on line %d, want 5", got)
 	}
 }
@@ -166,10 +166,10 @@ func TestProblemsNameKeyPlaceAndWayOut(t *testing.T) {
 		want       []string
 	}{
 		{name: "misspelt key", file: "broker:\n  lisen: a:1\n", want: []string{":2: broker.lisen: unknown key", "broker.listen"}},
-		{name: "key on the wrong level", file: "segment: 1MiB\n", want: []string{"unknown key", ".store.segment"}},
-		{name: "key in a lane", file: "sidecar:\n  lanes:\n    - {topic: [a], upstream: core}\n", want: []string{":3: sidecar.lanes[0].topic: unknown key", "sidecar.lanes[0].topics"}},
+		{name: "key on the wrong level", file: "broker:\n  segment: 1MiB\n", want: []string{"unknown key", ".store.segment"}},
+		{name: "key in a lane", file: "sidecar:\n  lanes:\n    - {topic: [a], upstream: core}\n", want: []string{":3: sidecar.routes[0].topic: unknown key", "sidecar.routes[0].topics"}},
 		{name: "key in an upstream", set: []string{"sidecar.upstreams.core.ulr=x"}, want: []string{"--set: sidecar.upstreams.core.ulr", "sidecar.upstreams.core.url"}},
-		{name: "two at once", file: "dta: x\nrols: y\n", want: []string{":1: dta", "is data", ":2: rols", "is roles"}},
+		{name: "two at once", file: "dta: x\nrols: y\n", want: []string{":1: dta", "mean data", ":2: rols", "mean roles"}},
 		{name: "variable", env: []string{"SLUICE_BROKER_LISEN=x"}, want: []string{"env SLUICE_BROKER_LISEN: unknown variable", "SLUICE_BROKER_LISTEN"}},
 		{name: "variable of an upstream", env: []string{"SLUICE_SIDECAR_UPSTREAMS_CORE_TIMOUT=1s"}, want: []string{"SLUICE_SIDECAR_UPSTREAMS_CORE_TIMEOUT"}},
 		{name: "contradicting variables", env: []string{"SLUICE_SIDECAR_STORE={segment: 1MiB}", "SLUICE_SIDECAR_STORE_SEGMENT=2MiB"}, want: []string{"contradicts"}},
@@ -181,7 +181,7 @@ func TestProblemsNameKeyPlaceAndWayOut(t *testing.T) {
 		{name: "choice", file: "broker: {flush: often}\n", want: []string{`"often" is not one of sync, async`}},
 		{name: "section given as text", file: "broker: yes\n", want: []string{"broker: want a section"}},
 		{name: "text given as list", file: "data: [a]\n", want: []string{"data: want a text"}},
-		{name: "lanes given as text", set: []string{"sidecar.lanes=core"}, want: []string{"YAML flow"}},
+		{name: "lanes given as text", set: []string{"sidecar.routes=core"}, want: []string{"YAML flow"}},
 		{name: "no value", file: "data:\n", want: []string{"data: has no value"}},
 		{name: "given twice", file: "data: a\ndata: b\n", want: []string{":2: data: given twice, first on line 1"}},
 		{name: "not YAML", file: "data: [a\n", want: []string{"sluice.yaml:"}},
@@ -245,20 +245,6 @@ func TestEveryKeyHasADefault(t *testing.T) {
 			t.Errorf("%s has no default", key)
 		}
 	})
-}
-
-func TestDistance(t *testing.T) {
-	for _, tt := range []struct {
-		a, b string
-		want int
-	}{{"", "", 0}, {"listen", "listen", 0}, {"lisen", "listen", 1}, {"kitten", "sitting", 3}, {"", "abc", 3}, {"LISTEN", "listen", 0}} {
-		if got := distance(tt.a, tt.b); got != tt.want {
-			t.Errorf("distance(%q, %q) = %d, want %d", tt.a, tt.b, got, tt.want)
-		}
-		if got := distance(tt.b, tt.a); got != tt.want {
-			t.Errorf("distance(%q, %q) = %d, want %d", tt.b, tt.a, got, tt.want)
-		}
-	}
 }
 
 // The file that "config default" prints is one to start from: it must load as it is.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sort"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 // An Origin is the place a value came from.
@@ -44,7 +46,7 @@ func (o Origin) String() string {
 
 // A Problem is one thing wrong with a configuration.
 type Problem struct {
-	Key    string // the full key, for example "broker.store.segment"; may be empty
+	Key    string // the full key in its original spelling, for example "sidecar.lanes"; may be empty
 	Origin Origin // where the offending value was given
 	Text   string // what is wrong, without key and origin
 }
@@ -53,7 +55,7 @@ func (p Problem) String() string {
 	if p.Key == "" {
 		return p.Origin.String() + ": " + p.Text
 	}
-	return p.Origin.String() + ": " + p.Key + ": " + p.Text
+	return p.Origin.String() + ": " + keynames.Current(p.Key) + ": " + p.Text
 }
 
 // Problems is the error that Load and Validate return: everything wrong, in the order of
@@ -69,10 +71,13 @@ func (ps Problems) Error() string {
 	return strings.Join(lines, "; ")
 }
 
-// err is nil when there are no problems, else the problems sorted.
+// err is nil when there are no problems, else the problems sorted, with the original names of their keys.
 func (ps Problems) err() error {
 	if len(ps) == 0 {
 		return nil
+	}
+	for i := range ps {
+		ps[i].Key = keynames.Original(ps[i].Key)
 	}
 	sort.SliceStable(ps, func(i, j int) bool {
 		a, b := ps[i].Origin, ps[j].Origin
@@ -85,11 +90,13 @@ func (ps Problems) err() error {
 }
 
 // Origin tells where the value of a full key came from. Keys in lists are written with their
-// index, for example "sidecar.lanes[0].topics".
-func (c *Config) Origin(key string) Origin { return c.origins[key] }
+// index, for example "sidecar.routes[0].topics".
+func (c *Config) Origin(key string) Origin { return c.origins[keynames.Current(key)] }
 
 // ProblemAt returns a problem of a key or a section, with the place that has set it.
-func (c *Config) ProblemAt(key, text string) Problem { return Problem{key, c.nearestOrigin(key), text} }
+func (c *Config) ProblemAt(key, text string) Problem {
+	return Problem{keynames.Original(key), c.nearestOrigin(keynames.Current(key)), text}
+}
 
 // given tells whether the key was set by anything but the defaults.
 func (c *Config) given(key string) bool {
@@ -132,6 +139,9 @@ func below(key, ancestor string) bool {
 	rest, ok := strings.CutPrefix(key, ancestor)
 	return ok && rest != "" && (rest[0] == '.' || rest[0] == '[')
 }
+
+// within reports whether key is ancestor, or below it.
+func within(key, ancestor string) bool { return key == ancestor || below(key, ancestor) }
 
 func parent(key string) string {
 	return key[:max(strings.LastIndexAny(key, ".["), 0)]

@@ -21,8 +21,7 @@ import (
 var update = flag.Bool("update", false, "rewrite docs/reference/configuration.md")
 
 const keysIntroduction = "## Keys\n\n" +
-	"`<name>` is a name that you choose, and `[]` marks the entries of a list. In key names, `doors` are inputs and `lanes` are\n" +
-	"forwarding routes. The Reload column says how a new value takes effect:\n" + `
+	"`<name>` is a name that you choose, and `[]` marks the entries of a list. The Reload column says how a new value takes effect:\n" + `
 | Rule | Meaning |
 |---|---|
 | live | A [reload](../operate.md) applies it. |
@@ -145,7 +144,7 @@ func (d declaration) heading() string {
 	for depth := min(len(names), 3); depth > 0; depth-- {
 		key := strings.Join(names[:depth], ".")
 		n := newSchema().lookup(key)
-		if (n.kind == section || n.element != nil) && slices.Contains([]string{"", "sidecar", "sidecar.doors"}, parent(key)) && key != "sidecar.doors" {
+		if (n.kind == section || n.element != nil) && slices.Contains([]string{"", "sidecar", "sidecar.inputs"}, parent(key)) && key != "sidecar.inputs" {
 			return key
 		}
 	}
@@ -174,7 +173,7 @@ func keyReference(t *testing.T) string {
 
 func TestKeyReferenceIsCurrent(t *testing.T) {
 	syntax := fixture.DocSections(t, "doc.go",
-		"Sources", "Values", "YAML", "Placeholders", "Secrets", "Apache's broker.conf", "Declared clusters", "Checks for automatic fail-over")
+		"Sources", "Upstreams", "Values", "YAML", "Placeholders", "Secrets", "Apache's broker.conf", "Declared clusters", "Checks for automatic fail-over")
 	fixture.Page{
 		Path: "../docs/reference/configuration.md", Title: "Configuration", Source: "the comments and tags in `configs/`",
 		Body: "The syntax comes first, then [every key](#keys).\n\n" + syntax + keysIntroduction + keyReference(t),

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 // Reload says how a running process takes a new configuration.
@@ -45,7 +47,7 @@ func (e *RefusedError) Error() string {
 	if e.AlsoFixed > 0 {
 		more = fmt.Sprintf(" (and %d more keys)", e.AlsoFixed)
 	}
-	return fmt.Sprintf("%s: %s: cannot change from %s to %s while running%s; restart to apply", e.Origin, e.Key, e.Kept, asked, more)
+	return fmt.Sprintf("%s: %s: cannot change from %s to %s while running%s; restart to apply", e.Origin, keynames.Current(e.Key), e.Kept, asked, more)
 }
 
 // CheckReload tells whether a running process may take the new configuration: nil, a
@@ -58,8 +60,11 @@ func CheckReload(old, new *Config) error {
 		if n.explicit == "" || !changes.Touch(key) || new.given(key) {
 			return
 		}
+		if key == routesKey && old.followsSoleUpstream() && new.followsSoleUpstream() {
+			return
+		}
 		if first, _ := new.firstBelow(key); first.Source == FromDefault {
-			omitted = append(omitted, Problem{key, new.nearestOrigin(key), "is in use but missing from the new configuration, and a reload does not reset it; " + n.explicit})
+			omitted = append(omitted, new.ProblemAt(key, "is in use but missing from the new configuration, and a reload does not reset it; "+n.explicit))
 		}
 	})
 	if len(omitted) > 0 {

@@ -40,8 +40,8 @@ func TestCutFileOpensNoDoor(t *testing.T) {
 func TestReloadableKeysExist(t *testing.T) {
 	// The keys that the first release could reload, with everything below them.
 	for _, pattern := range strings.Fields(`log.level reload access.(authentication|authorization|unsigned_remote_operators|admin|inner)
-		sidecar.doors.\w+.limits sidecar.doors.\w+.users
-		sidecar.doors.\w+.unix.users sidecar.doors.\w+.unix.groups sidecar.doors.mqtt.routes sidecar.upstreams sidecar.lanes
+		sidecar.inputs.\w+.limits sidecar.inputs.\w+.users
+		sidecar.inputs.\w+.unix.users sidecar.inputs.\w+.unix.groups sidecar.inputs.mqtt.topic_map sidecar.upstreams sidecar.routes
 		sidecar.dead_letters sidecar.downlinks sidecar.streams sidecar.removed_streams`) {
 		found, keys := false, regexp.MustCompile("^"+pattern+`\b`)
 		for _, d := range allDeclarations() {

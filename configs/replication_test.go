@@ -54,7 +54,7 @@ func TestValidateReplication(t *testing.T) {
 		{"sidecar allowlist", sidecarWith("role: master, classic_allow: [10.0.0.2]"), "brokers only"},
 		{"broker's port", brokerWith("role: master", "broker.listen=127.0.0.1:10912"), "uses the port of broker.listen"},
 		{"VIP port", brokerWith("role: master", "broker.listen=127.0.0.1:10914"), "uses the port of broker.vip_channel"},
-		{"port under a wildcard", brokerWith("role: master, listen: '0.0.0.0:9801'", peerSecret), "uses the port of sidecar.doors.http.listen"},
+		{"port under a wildcard", brokerWith("role: master, listen: '0.0.0.0:9801'", peerSecret), "uses the port of sidecar.inputs.http.listen"},
 		{"port of an unused section", []string{"broker.listen=127.0.0.1:10912"}, ""},
 		{"any port", brokerWith("role: master, listen: '127.0.0.1:0'", "broker.listen=127.0.0.1:0"), ""},
 	})

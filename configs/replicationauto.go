@@ -104,6 +104,6 @@ func (c *Config) warnOfAuto(role string, r Replication) {
 		}
 	}
 	if len(c.Sidecar.Doors.Tail.Files) > 0 {
-		c.note("sidecar.doors.tail.files", at+"role", "does not fail over: this host's files are read only while this node is the master")
+		c.note("sidecar.inputs.tail.files", at+"role", "does not fail over: this host's files are read only while this node is the master")
 	}
 }

@@ -123,11 +123,6 @@ func (c *Config) note(key, cause, text string) {
 // warnOfReplication adds notes on settings that are legal but weaken or prevent replication.
 func (c *Config) warnOfReplication() {
 	role, r, ok := c.Replicated()
-	for _, other := range storeRoles {
-		if key := other + ".replication.role"; !c.Has(other) && c.replication(other).enabled() {
-			c.notes = append(c.notes, Problem{key, c.Origin(key), "has no effect, because roles does not include " + other}.String())
-		}
-	}
 	if !ok {
 		return
 	}

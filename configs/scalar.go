@@ -43,7 +43,7 @@ func (n *node) parse(raw string) (any, error) {
 	if choice, ok := n.choice(word); ok {
 		return choice, nil
 	}
-	return nil, fmt.Errorf("%q is not one of %s", raw, strings.Join(n.choices(), ", "))
+	return nil, fmt.Errorf("%q is not one of %s%s", raw, strings.Join(n.choices(), ", "), n.valueHint(word))
 }
 
 // split returns the items of a list that is written as one string. Semicolons separate names and

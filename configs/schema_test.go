@@ -37,10 +37,10 @@ func TestReleasedDefaultsAreKept(t *testing.T) {
 }
 
 func TestReleasedKeysMustStayExplicit(t *testing.T) {
-	for _, key := range strings.Fields(`access.authentication access.authorization sidecar.upstreams sidecar.lanes
-		sidecar.doors.rocketmq.users sidecar.doors.rocketmq.unix.users sidecar.doors.rocketmq.unix.groups
-		sidecar.doors.http.users sidecar.doors.http.unix.users sidecar.doors.http.unix.groups
-		sidecar.doors.mqtt.users sidecar.doors.mqtt.routes`) {
+	for _, key := range strings.Fields(`access.authentication access.authorization sidecar.upstreams sidecar.routes
+		sidecar.inputs.rocketmq.users sidecar.inputs.rocketmq.unix.users sidecar.inputs.rocketmq.unix.groups
+		sidecar.inputs.http.users sidecar.inputs.http.unix.users sidecar.inputs.http.unix.groups
+		sidecar.inputs.mqtt.users sidecar.inputs.mqtt.topic_map`) {
 		if newSchema().lookup(key).explicit == "" {
 			t.Errorf("a truncated file can reset %s", key)
 		}

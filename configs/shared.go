@@ -8,13 +8,15 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 // hostKeys are the keys below a role or access that may differ between replicas, with all keys below them.
 var hostKeys = []string{
 	"listen", "advertise", "id", "namesrv", "vip_channel", "tls", "flush_interval", "flush_window", "store.dir", "store.segment",
-	"doors.*.listen", "doors.*.advertise", "doors.*.vip_channel", "doors.*.tls", "doors.*.unix", "doors.*.udp", "doors.*.tcp",
-	"doors.*.allowed_hosts", "doors.tail", "upstreams.*.tls.ca", "upstreams.*.tls.cert", "upstreams.*.tls.key",
+	"inputs.*.listen", "inputs.*.advertise", "inputs.*.vip_channel", "inputs.*.tls", "inputs.*.unix", "inputs.*.udp", "inputs.*.tcp",
+	"inputs.*.allowed_hosts", "inputs.tail", "upstreams.*.tls.ca", "upstreams.*.tls.cert", "upstreams.*.tls.key",
 	"replication.role", "replication.group", "replication.id", "replication.listen", "replication.advertise", "replication.master",
 	"replication.protocol", "replication.classic_allow", "replication.controllers",
 	"replication.ack", // a slave's broker.conf cannot set it
@@ -28,19 +30,26 @@ func (c *Config) SharedDigests() map[string]string {
 	if c.own != nil { // a slave gets the overlay only after its health window
 		c = c.own.WithReplicationOf(c)
 	}
-	digests := map[string]string{}
+	values := map[string]string{}
 	switch role, _, _ := c.Replicated(); role {
 	case RoleBroker:
-		c.addDigests(digests, newSchema().key(role), role, reflect.ValueOf(c.Broker))
+		c.addValues(values, newSchema().key(role), role, reflect.ValueOf(c.Broker))
 	case RoleSidecar:
-		c.addDigests(digests, newSchema().key(role), role, reflect.ValueOf(c.Sidecar))
-		c.omitEnrollment(digests)
+		c.addValues(values, newSchema().key(role), role, reflect.ValueOf(c.Sidecar))
+		c.omitEnrollment(values)
+		c.unifyLogins(values)
 	}
-	c.addDigests(digests, newSchema().key("access"), "access", reflect.ValueOf(c.Access))
+	c.addValues(values, newSchema().key("access"), "access", reflect.ValueOf(c.Access))
+	digests := map[string]string{}
+	for key, value := range values {
+		key = keynames.Original(key) // a peer may run another release
+		sum := sha256.Sum256([]byte(key + "=" + value))
+		digests[key] = hex.EncodeToString(sum[:8])
+	}
 	return digests
 }
 
-func (c *Config) addDigests(digests map[string]string, n *node, key string, v reflect.Value) {
+func (c *Config) addValues(values map[string]string, n *node, key string, v reflect.Value) {
 	_, inRole, _ := strings.Cut(key, ".")
 	if slices.ContainsFunc(hostKeys, func(pattern string) bool { return matchesKey(pattern, inRole) }) {
 		return
@@ -49,26 +58,25 @@ func (c *Config) addDigests(digests map[string]string, n *node, key string, v re
 	switch n.kind {
 	case section:
 		for i, k := range n.keys {
-			c.addDigests(digests, k, join(key, k.name), v.Field(i))
+			c.addValues(values, k, join(key, k.name), v.Field(i))
 		}
 		return
 	case table:
 		var names []string
 		for name, element := range v.Seq2() {
 			names = append(names, name.String())
-			c.addDigests(digests, n.element, join(key, name.String()), element)
+			c.addValues(values, n.element, join(key, name.String()), element)
 		}
 		value = fmt.Sprintf("%q", slices.Sorted(slices.Values(names)))
 	case list:
 		for i := range v.Len() {
-			c.addDigests(digests, n.element, fmt.Sprintf("%s[%d]", key, i), v.Index(i))
+			c.addValues(values, n.element, fmt.Sprintf("%s[%d]", key, i), v.Index(i))
 		}
 		value = fmt.Sprint(v.Len())
 	default:
 		value = c.comparableValue(n, key, v)
 	}
-	sum := sha256.Sum256([]byte(key + "=" + value))
-	digests[key] = hex.EncodeToString(sum[:8])
+	values[key] = value
 }
 
 // matchesKey reports whether a key matches a pattern, in which * stands for one name.

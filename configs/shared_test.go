@@ -30,7 +30,7 @@ sidecar:
 	base := load(t, Loader{File: file})
 	for setting, want := range map[string]string{
 		"sidecar.replication={role: slave, id: 2, listen: '127.0.0.1:1', master: '127.0.0.1:2'}": "",
-		"sidecar.doors.http.listen=127.0.0.1:3":                                                  "",
+		"sidecar.inputs.http.listen=127.0.0.1:3":                                                 "",
 		"sidecar.store.dir=/elsewhere":                                                           "",
 		"sidecar.store.max_age=3d":                                                               "",
 		"broker.store.max_age=1h":                                                                "",
@@ -42,7 +42,7 @@ sidecar:
 		"access.inner={user: own, password: own}":                                                "",
 		"sidecar.store.max_age=3s":                                                               "sidecar.store.max_age",
 		"sidecar.replication.min_in_sync=2":                                                      "sidecar.replication.min_in_sync",
-		"sidecar.lanes=[{topics: [orders], upstream: core}]":                                     "sidecar.lanes[0].topics",
+		"sidecar.routes=[{topics: [orders], upstream: core}]":                                    "sidecar.lanes[0].topics",
 		"sidecar.streams=[{name: s, topics: [t]}]":                                               "sidecar.streams",
 		"sidecar.upstreams.other={kind: rocketmq, namesrv: ['c:1']}":                             "sidecar.upstreams",
 	} {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 // masked stands for a secret wherever values are shown.
@@ -16,7 +17,7 @@ const masked = link.Masked
 
 // A Setting is one key with its value as text and where it came from.
 type Setting struct {
-	Key    string
+	Key    string // in its original spelling
 	Value  string // in YAML flow style; secrets masked
 	Origin Origin
 }
@@ -25,12 +26,12 @@ type Setting struct {
 func (c *Config) Settings() []Setting {
 	var out []Setting
 	c.each(func(key string, n *node, v reflect.Value) {
-		out = append(out, Setting{key, shown(n, v), c.origins[key]})
+		out = append(out, Setting{keynames.Original(key), shown(n, v), c.origins[key]})
 	})
 	// An emptied list or table has no keys, and would read back as its default.
 	newSchema().walk("", func(key string, n *node) {
-		if n.element != nil && n.hasDef && c.given(key) && !slices.ContainsFunc(out, func(s Setting) bool { return below(s.Key, key) }) {
-			out = append(out, Setting{key, n.kind.zero(), c.origins[key]})
+		if n.element != nil && n.hasDef && c.given(key) && !slices.ContainsFunc(out, func(s Setting) bool { return below(keynames.Current(s.Key), key) }) {
+			out = append(out, Setting{keynames.Original(key), n.kind.zero(), c.origins[key]})
 		}
 	})
 	return out
@@ -41,10 +42,10 @@ func (c *Config) Show(w io.Writer) error {
 	settings := c.Settings()
 	width := 0
 	for _, s := range settings {
-		width = max(width, min(len(s.Key)+len(s.Value)+2, 64))
+		width = max(width, min(len(keynames.Current(s.Key))+len(s.Value)+2, 64))
 	}
 	for _, s := range settings {
-		if _, err := fmt.Fprintf(w, "%-*s  # %s\n", width, s.Key+": "+s.Value, s.Origin); err != nil {
+		if _, err := fmt.Fprintf(w, "%-*s  # %s\n", width, keynames.Current(s.Key)+": "+s.Value, s.Origin); err != nil {
 			return err
 		}
 	}

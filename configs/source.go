@@ -140,7 +140,7 @@ func (s *source) unknownKey(n *node, key string, m member) string {
 	case key == "" && m.value.Anchor != "":
 		return "unknown key; if it only holds an anchor, name it x-" + name
 	}
-	return "unknown key; the nearest known key is " + nearestKey(s.schema, n, key, name)
+	return unknownKeyText(key, name)
 }
 
 // keyPrefix cuts off the part of a mistyped key that may be a value, and so a secret.

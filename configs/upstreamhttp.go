@@ -35,7 +35,7 @@ func (k *checker) httpUpstream(key string, u Upstream) {
 		k.failf(key+".url", "a sidecar's HTTP input takes no query with format lines")
 	}
 	switch {
-	case u.User == "" && u.Password != "":
+	case u.User == "" && u.hasPassword():
 		k.failf(key+".password", "has no effect without user")
 	case strings.Contains(u.User, ":"):
 		k.failf(key+".user", "basic authentication allows no colon in a user name")

@@ -7,7 +7,7 @@ import (
 
 func (k *checker) kafka(key string, u Upstream) {
 	k.servers(key, u, link.Kafka)
-	if (u.User == "") != (u.Password == "") {
+	if (u.User != "") != u.hasPassword() {
 		k.failf(key+".user", "want both user and password, or neither")
 	}
 	switch {

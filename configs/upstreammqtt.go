@@ -17,7 +17,7 @@ func (k *checker) mqttUpstream(key string, u Upstream) {
 			k.failf(key+"."+text[0], "want at most %d bytes of UTF-8 without control characters", mqttprops.MaxString)
 		}
 	}
-	if u.User == "" && u.Password != "" && u.MQTTVersion != "5" {
+	if u.User == "" && u.hasPassword() && u.MQTTVersion != "5" {
 		k.failf(key+".password", "needs a user, unless mqtt_version is 5")
 	}
 }

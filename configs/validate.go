@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -78,7 +79,7 @@ func (k *checker) roles() {
 	for i, r := range k.c.Roles {
 		switch {
 		case !slices.Contains(known, r):
-			k.failf("roles", "unknown role %q; the nearest known role is %s", r, nearest(r, known))
+			k.failf("roles", "unknown role %q%s", r, cmp.Or(newSchema().key("roles").valueHint(r), "; want one of "+strings.Join(known, ", ")))
 		case slices.Contains(k.c.Roles[:i], r):
 			k.failf("roles", "%s is given twice", r)
 		}
@@ -157,16 +158,16 @@ func (k *checker) sidecar() {
 func (k *checker) doors(d *Doors) {
 	k.inputAddresses()
 	if !k.deviceDoors(d) && len(listen.Inputs(k.c))+len(k.c.Sidecar.Downlinks) == 0 && k.c.Has(RoleSidecar) {
-		k.failf("sidecar.doors", "all inputs are disabled; give at least one a listen address")
+		k.failf("sidecar.inputs", "all inputs are disabled; give at least one a listen address")
 	}
-	k.entrance("sidecar.doors.rocketmq", d.RocketMQ.Listen, d.RocketMQ.Unix, d.RocketMQ.Limits, d.RocketMQ.Users)
+	k.entrance("sidecar.inputs.rocketmq", d.RocketMQ.Listen, d.RocketMQ.Unix, d.RocketMQ.Limits, d.RocketMQ.Users)
 	if d.RocketMQ.Listen != "" {
-		k.advertise("sidecar.doors.rocketmq", d.RocketMQ.Listen, d.RocketMQ.Advertise)
+		k.advertise("sidecar.inputs.rocketmq", d.RocketMQ.Listen, d.RocketMQ.Advertise)
 	}
-	k.entrance("sidecar.doors.http", d.HTTP.Listen, d.HTTP.Unix, d.HTTP.Limits, d.HTTP.Users)
-	k.tls("sidecar.doors.rocketmq.tls", d.RocketMQ.TLS)
-	k.tls("sidecar.doors.http.tls", d.HTTP.TLS)
-	k.hosts("sidecar.doors.http.allowed_hosts", d.HTTP.AllowedHosts)
+	k.entrance("sidecar.inputs.http", d.HTTP.Listen, d.HTTP.Unix, d.HTTP.Limits, d.HTTP.Users)
+	k.tls("sidecar.inputs.rocketmq.tls", d.RocketMQ.TLS)
+	k.tls("sidecar.inputs.http.tls", d.HTTP.TLS)
+	k.hosts("sidecar.inputs.http.allowed_hosts", d.HTTP.AllowedHosts)
 }
 
 func (k *checker) admin() {

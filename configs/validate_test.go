@@ -10,7 +10,7 @@ import (
 
 const nats = "sidecar.upstreams={jet: {kind: nats, url: 'nats://h:4222', stream: EDGE}}"
 
-const jetLane = "sidecar.lanes=[{topics: ['*'], upstream: jet}]"
+const jetLane = "sidecar.routes=[{topics: ['*'], upstream: jet}]"
 
 // A validation changes the defaults by --set flags and looks for the one problem that must come
 // of it, or for none.
@@ -23,7 +23,7 @@ type validation struct {
 func TestValidate(t *testing.T) {
 	validate(t, []validation{
 		{"no roles", []string{"roles="}, "want at least one of"},
-		{"unknown role", []string{"roles=brokr"}, "nearest known role is broker"},
+		{"unknown role", []string{"roles=brokr"}, "did you mean broker?"},
 		{"role twice", []string{"roles=broker,broker"}, "given twice"},
 		{"no data", []string{"data="}, "want a directory"},
 		{"every interface by omission", []string{"namesrv.listen=:9876"}, "write 127.0.0.1:9876, or 0.0.0.0:9876"},
@@ -34,7 +34,7 @@ func TestValidate(t *testing.T) {
 		{"IPv6", []string{"broker.listen=[::1]:10911"}, ""},
 		{"advertise missing", []string{"broker.listen=0.0.0.0:10911"}, "broker.advertise: must be given"},
 		{"advertise anywhere", []string{"broker.advertise=0.0.0.0:10911"}, "cannot be dialled"},
-		{"door advertise missing", []string{"sidecar.doors.rocketmq.listen=[::]:9800"}, "sidecar.doors.rocketmq.advertise"},
+		{"door advertise missing", []string{"sidecar.inputs.rocketmq.listen=[::]:9800"}, "sidecar.inputs.rocketmq.advertise"},
 		{"one address for two", []string{"namesrv.listen=127.0.0.1:9800"}, "uses the port of namesrv.listen"},
 		{"one port under a wildcard", []string{"namesrv.listen=0.0.0.0:9801"}, "uses the port of namesrv.listen"},
 		{"one port under a name", []string{"namesrv.listen=localhost:9801"}, "uses the port of namesrv.listen"},
@@ -64,22 +64,22 @@ func TestValidate(t *testing.T) {
 
 func TestValidateSidecar(t *testing.T) {
 	validate(t, []validation{
-		{"doors shut", []string{"sidecar.doors.rocketmq.listen=", "sidecar.doors.http.listen="}, "all inputs are disabled"},
-		{"doors shut without the role", []string{"sidecar.doors.rocketmq.listen=", "sidecar.doors.http.listen=", "roles=broker"}, ""},
-		{"one door", []string{"sidecar.doors.rocketmq.listen="}, ""},
-		{"no lanes", []string{"sidecar.lanes=[]"}, "no lanes"},
-		{"lane to nowhere", []string{"sidecar.lanes=[{topics: [a], upstream: cor}]"}, `no upstream is named "cor"; the nearest is core`},
-		{"lane without upstream", []string{"sidecar.lanes=[{topics: [a]}]"}, "must be given: one of core"},
-		{"lane without topics", []string{"sidecar.lanes=[{upstream: core}]"}, "at least one topic"},
-		{"bad pattern", []string{"sidecar.lanes=[{topics: ['a.b'], upstream: core}]"}, "the topic pattern"},
-		{"pattern without effect", []string{"sidecar.lanes=[{topics: ['a*'], upstream: core}, {topics: [ab], upstream: core}]"}, `"ab" has no effect: the earlier pattern "a*"`},
-		{"one topic to two upstreams", []string{nats, "sidecar.upstreams.core={kind: rocketmq, namesrv: ['a:1']}", "sidecar.lanes=[{topics: ['a*'], upstream: core}, {topics: [ab], upstream: jet}]"}, ""},
-		{"defaults left behind", []string{nats}, `no upstream is named "core"; the nearest is jet`},
+		{"doors shut", []string{"sidecar.inputs.rocketmq.listen=", "sidecar.inputs.http.listen="}, "all inputs are disabled"},
+		{"doors shut without the role", []string{"sidecar.inputs.rocketmq.listen=", "sidecar.inputs.http.listen=", "roles=broker"}, ""},
+		{"one door", []string{"sidecar.inputs.rocketmq.listen="}, ""},
+		{"no routes", []string{"sidecar.routes=[]"}, "no routes"},
+		{"lane to nowhere", []string{"sidecar.routes=[{topics: [a], upstream: cor}]"}, `no upstream is named "cor"; the nearest is core`},
+		{"lane without upstream", []string{"sidecar.routes=[{topics: [a]}]"}, "must be given: one of core"},
+		{"lane without topics", []string{"sidecar.routes=[{upstream: core}]"}, "at least one topic"},
+		{"bad pattern", []string{"sidecar.routes=[{topics: ['a.b'], upstream: core}]"}, "the topic pattern"},
+		{"pattern without effect", []string{"sidecar.routes=[{topics: ['a*'], upstream: core}, {topics: [ab], upstream: core}]"}, `"ab" has no effect: the earlier pattern "a*"`},
+		{"one topic to two upstreams", []string{nats, "sidecar.upstreams.core={kind: rocketmq, namesrv: ['a:1']}", "sidecar.routes=[{topics: ['a*'], upstream: core}, {topics: [ab], upstream: jet}]"}, ""},
+		{"route left behind", []string{nats, "sidecar.routes=[{topics: [a], upstream: core}]"}, `no upstream is named "core"; want one of jet`},
 		{"nats", []string{nats, jetLane}, ""},
 		{"nats with name servers", []string{nats, jetLane, "sidecar.upstreams.jet.namesrv=a:1"}, "applies only to kind rocketmq"},
-		{"rocketmq with a URL", []string{"sidecar.upstreams.core.url=nats://h:1"}, "is not a gateway's URL"},
+		{"rocketmq with a URL", []string{"sidecar.upstreams.core={kind: rocketmq, url: nats://h:1}"}, "is not a gateway's URL"},
 		{"rocketmq with a bool of nats", []string{"sidecar.upstreams.core.create_stream=false"}, "applies only to kind nats"},
-		{"no kind", []string{"sidecar.upstreams.x.url=nats://h:1"}, "sidecar.upstreams.x.kind: must be given"},
+		{"no kind", []string{"sidecar.upstreams.x.url=tls://h:1"}, "sidecar.upstreams.x.kind: must be given"},
 		{"no URL", []string{nats, jetLane, "sidecar.upstreams.jet.url="}, "must be given for kind nats"},
 		{"bad URL with a password", []string{nats, jetLane, "sidecar.upstreams.jet.url=natss://u:geheim@h:1"}, `"********@h:1" is not a URL`},
 		{"bad URL", []string{nats, jetLane, "sidecar.upstreams.jet.url=http://h:1"}, "is not a URL such as"},
@@ -172,7 +172,7 @@ func TestShow(t *testing.T) {
 	file := write(t, "data: /x\n")
 	c := load(t, Loader{File: file, Set: []string{
 		"sidecar.upstreams={jet: {kind: nats, url: 'nats://bob:hunter2@h:4222', stream: EDGE, token: hunter2}}",
-		"sidecar.lanes=[{topics: ['*'], upstream: jet}]",
+		"sidecar.routes=[{topics: ['*'], upstream: jet}]",
 	}})
 	var out bytes.Buffer
 	if err := c.Show(&out); err != nil {
@@ -181,7 +181,7 @@ func TestShow(t *testing.T) {
 	text := strings.Join(strings.Fields(out.String()), " ")
 	for _, want := range []string{
 		"data: /x # " + file + ":1", "broker.store.segment: 1GiB # default", "sidecar.upstreams.jet.stream: EDGE # --set",
-		"sidecar.upstreams.jet.token: ******** # --set", `sidecar.lanes[0].topics: ["*"] # --set`, "sidecar.store.max_age: 72h # default",
+		"sidecar.upstreams.jet.token: ******** # --set", `sidecar.routes[0].topics: ["*"] # --set`, "sidecar.store.max_age: 72h # default",
 		`nats://********@h:4222`, "sidecar.upstreams.jet.timeout: 10s # default",
 	} {
 		if !strings.Contains(text, want) {

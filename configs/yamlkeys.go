@@ -6,9 +6,14 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 const mergeKey = "<<"
+
+// combinedTag marks a result of combine, in which a section may occur once for each part.
+const combinedTag = "!combined"
 
 // A member is one key of a YAML mapping with its value.
 type member struct {
@@ -43,7 +48,7 @@ func (s *source) members(n *node, key string, y *yaml.Node) []member {
 // flatten applies merge keys: a mapping's own keys win, then those of earlier merged mappings.
 func (s *source) flatten(key string, root *yaml.Node) []member {
 	var members []member
-	taken, visited := map[string]bool{}, map[*yaml.Node]bool{}
+	owners, visited := map[string]*yaml.Node{}, map[*yaml.Node]bool{} // the mapping that gives each name
 	var add func(y *yaml.Node)
 	add = func(y *yaml.Node) {
 		if y = resolve(y); !s.proceed(0) || visited[y] {
@@ -58,15 +63,17 @@ func (s *source) flatten(key string, root *yaml.Node) []member {
 			lines := map[string]int{}
 			for i := 0; i+1 < len(y.Content) && s.proceed(0); i += 2 {
 				m := member{y.Content[i].Value, resolve(y.Content[i+1]), y.Content[i].Line, y != root}
-				switch first, twice := lines[m.name]; {
+				written := m.name
+				m.name = respell(keynames.Current, key, written)
+				switch first, twice := lines[written]; {
 				case m.name == mergeKey:
 					merged = append(merged, m.value)
-				case twice:
+				case twice && (y.Tag != combinedTag || m.value.Kind != yaml.MappingNode):
 					s.problem(join(key, keyPrefix(m.name)), m.line, "given twice, first on line %d", first)
-				case !taken[m.name]:
-					members = append(members, m)
+				case owners[m.name] == nil || owners[m.name] == y:
+					members, owners[m.name] = append(members, m), y
 				}
-				lines[m.name], taken[m.name] = m.line, true
+				lines[written] = m.line
 			}
 		default:
 			s.problem(key, y.Line, "merge keys (<<) need a section or a list of sections, as in <<: *name")
@@ -99,9 +106,13 @@ func splitKey(n *node, m member) (head, rest string) {
 	return head, rest
 }
 
-// combine joins the mappings that several dotted keys contribute to one section.
+// combine joins the mappings that several dotted keys, or the two names of a key, contribute to one section.
 func (s *source) combine(key string, parts []member) *yaml.Node {
-	combined := &yaml.Node{Kind: yaml.MappingNode, Line: parts[0].line}
+	if first, second := parts[0], parts[1]; first.value.Kind != yaml.MappingNode && second.value.Kind == first.value.Kind && !isNull(first.value) {
+		s.problem(key, second.line, "given twice, first on line %d; %s is another name for it", first.line, keynames.Original(key))
+		return first.value
+	}
+	combined := &yaml.Node{Kind: yaml.MappingNode, Tag: combinedTag, Line: parts[0].line}
 	for _, part := range parts {
 		switch {
 		case isNull(part.value):
@@ -114,6 +125,11 @@ func (s *source) combine(key string, parts []member) *yaml.Node {
 		}
 	}
 	return combined
+}
+
+// respell converts a name, which may be dotted, of a key in a section.
+func respell(convert func(key string) string, section, name string) string {
+	return strings.TrimPrefix(convert(join(section, name)), join(convert(section), ""))
 }
 
 func yamlPair(name string, m member) []*yaml.Node {

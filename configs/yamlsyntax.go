@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"regexp"
+	"slices"
 	"sort"
 	"strings"
 
@@ -95,8 +96,9 @@ func restoreValues(y *yaml.Node) *syntaxError {
 }
 
 var (
-	standardTag  = regexp.MustCompile(`^!!(str|int|float|bool|null|seq|map|merge|timestamp)$`)
-	libraryError = regexp.MustCompile(`^yaml: (line \d+: )?`)
+	standardTag    = regexp.MustCompile(`^!!(str|int|float|bool|null|seq|map|merge|timestamp)$`)
+	invisibleAtKey = regexp.MustCompile(`^[ -]*([\w.-]+:?)?[` + invisibleSpaces + `]`)
+	libraryError   = regexp.MustCompile(`^yaml: (line \d+: )?`)
 )
 
 // yamlHints explain a syntax error. The first hint applies whose message is part of the library's
@@ -134,6 +136,10 @@ func explainYAML(content string, err error) *syntaxError {
 		_, partial := yamlDocuments(strings.Join(lines[:i+1], ""))
 		return partial != nil && partial.Error() == err.Error()
 	})
+	// An invisible space turns a key into text, and the parser fails only at a later line.
+	if i := slices.IndexFunc(lines[:faulty], invisibleAtKey.MatchString); i >= 0 {
+		return &syntaxError{i + 1, wantPlainSpaces}
+	}
 	message := libraryError.ReplaceAllString(err.Error(), "")
 	for _, hint := range yamlHints {
 		if strings.Contains(message, hint.message) && regexp.MustCompile(hint.pattern).MatchString(lines[faulty]) {

@@ -23,6 +23,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/text/keynames"
 	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
@@ -173,7 +174,7 @@ func (r *Reloader) refreshLocked() {
 		r.log.Error("secrets not reloaded, the old ones are kept", "reason", err)
 		return
 	}
-	r.log.Info("secrets reloaded", "changed", plan.Changes.Keys())
+	r.log.Info("secrets reloaded", "changed", keynames.AllCurrent(plan.Changes.Keys()))
 }
 
 // An Outcome is what a reload has done.
@@ -204,7 +205,7 @@ func (r *Reloader) reloadLocked(ctx context.Context, window *time.Duration) (Out
 	case len(plan.Changes) == 0:
 		r.log.Info("configuration reloaded, nothing changed")
 	default:
-		r.log.Info("configuration reloaded", "changed", plan.Changes.Keys(), "on_trial", r.trial != nil)
+		r.log.Info("configuration reloaded", "changed", keynames.AllCurrent(plan.Changes.Keys()), "on_trial", r.trial != nil)
 	}
 	return Outcome{plan, r.trial.shown()}, nil
 }

@@ -5,15 +5,12 @@ data: /var/lib/sluice
 
 sidecar:
   store: {max_bytes: 10GiB}
-  # The inputs. If you change one of these four addresses, change it in sluice.socket too.
-  doors:
+  # If you change one of these four addresses, change it in sluice.socket too.
+  inputs:
     rocketmq: {listen: 127.0.0.1:9800, unix: {path: /run/sluice/rocketmq.sock}}
     http: {listen: 127.0.0.1:9801, unix: {path: /run/sluice/http.sock}}
   upstreams:
     core:
-      kind: rocketmq
       namesrv: [127.0.0.1:9876]
-      # access_key: edge
-      # secret_key: "${credential:sluice.upstream}"
-  lanes:
-    - {topics: ["*"], upstream: core}
+      # user: edge
+      # password: "${credential:sluice.upstream}"

@@ -24,10 +24,10 @@ func Example() {
 		"roles=[sidecar]",
 		"data=" + data,
 		"log.level=error",
-		"sidecar.doors.rocketmq.listen=127.0.0.1:0",
-		"sidecar.doors.http.listen=127.0.0.1:0",
+		"sidecar.inputs.rocketmq.listen=127.0.0.1:0",
+		"sidecar.inputs.http.listen=127.0.0.1:0",
 		"sidecar.upstreams.core={kind: rocketmq, namesrv: [" + core + "]}",
-		"sidecar.lanes=[{topics: ['*'], upstream: core}]",
+		"sidecar.routes=[{topics: ['*'], upstream: core}]",
 		"sidecar.drain_on_stop=1m",
 	}})
 	if err != nil {

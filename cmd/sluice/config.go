@@ -59,12 +59,14 @@ and report each error with its location. You can also name the file with -c or $
 
 Then look for obstacles on this host: secrets, certificates and credentials that cannot be loaded, directories that
 cannot be written, addresses that cannot be bound, and a memory limit that is too low. These are warnings, because the
-service may have another host, user or working directory. With --strict they fail the check.
-The command opens no store and changes nothing.`,
+service may have another host, user or working directory.
+
+With --strict, these obstacles fail the check, and so do a section that has no effect and a filter that looks mistyped.
+Other notes never fail it. The command opens no store and changes nothing.`,
 		Example: "  sluice config check sluice.yaml\n  sudo -u sluice sluice config check --strict /etc/sluice/sluice.yaml",
 	}
 	loader, asJSON := addConfigFlags(cmd, s), addJSONFlag(cmd)
-	strict := cmd.Flags().Bool("strict", false, "fail for an obstacle on this host too")
+	strict := cmd.Flags().Bool("strict", false, "also fail for an obstacle on this host, a section without effect or a mistyped filter")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 0 && cmd.Flags().Changed("config"):
@@ -80,8 +82,8 @@ The command opens no store and changes nothing.`,
 			l.File = args[0]
 		}
 		report, err := checkConfig(cmd.Context(), l)
-		if *strict && len(report.Obstacles) > 0 {
-			report.OK, err = false, usagef("%s would not work on this host", l.File)
+		if *strict && report.reservation() != "" {
+			report.OK, err = false, usagef("%s %s", l.File, report.reservation())
 		}
 		if *asJSON {
 			return errors.Join(err, printJSON(cmd.OutOrStdout(), report))
@@ -100,6 +102,18 @@ type configReport struct {
 	Notes     []string        `json:"notes"`
 	Problems  []configProblem `json:"problems"`
 	Obstacles []configProblem `json:"obstacles"` // problems of this host
+	Mistakes  []configProblem `json:"mistakes"`  // the notes that fail a strict check
+}
+
+// reservation returns what a strict check holds against a valid file, or "".
+func (r configReport) reservation() string {
+	switch {
+	case len(r.Obstacles) > 0:
+		return "would not work on this host"
+	case len(r.Mistakes) > 0:
+		return "would not do all that it says"
+	}
+	return ""
 }
 
 type configProblem struct {
@@ -128,10 +142,12 @@ func checkConfig(ctx context.Context, l configs.Loader) (configReport, error) {
 	c, err := l.Load()
 	if err == nil {
 		obstacles := configProblems(node.Check(c, isRunning(ctx, c.Data)))
-		_, unfit := agent.Overlaid(l, c, node.StoreDir(c, configs.RoleSidecar))
+		overlaid, unfit := agent.Overlaid(l, c, node.StoreDir(c, configs.RoleSidecar))
 		conflicts, _ := errors.AsType[configs.Problems](unfit)
 		obstacles = append(obstacles, configProblems(conflicts)...)
-		return configReport{File: l.File, OK: true, Roles: c.Roles, Notes: c.Notes(), Obstacles: obstacles}, nil
+		return configReport{
+			File: l.File, OK: true, Roles: c.Roles, Notes: overlaid.Notes(), Obstacles: obstacles, Mistakes: configProblems(overlaid.Mistakes()),
+		}, nil
 	}
 	problems, _ := errors.AsType[configs.Problems](err)
 	r := configReport{File: l.File, Problems: configProblems(problems)}
@@ -151,13 +167,15 @@ func (r configReport) print(w io.Writer) {
 		}
 	}
 	for _, note := range r.Notes {
-		fmt.Fprintln(w, note)
+		if !slices.ContainsFunc(r.Mistakes, func(p configProblem) bool { return p.line == note }) {
+			fmt.Fprintln(w, note)
+		}
 	}
-	for _, p := range r.Obstacles {
+	for _, p := range slices.Concat(r.Mistakes, r.Obstacles) {
 		fmt.Fprintln(w, "warning:", printable(oneLine(p.line)))
 	}
-	if r.OK && len(r.Obstacles) > 0 {
-		fmt.Fprintf(w, "%s: valid (roles: %s), but would not work on this host\n", r.File, strings.Join(r.Roles, ", "))
+	if r.OK && r.reservation() != "" {
+		fmt.Fprintf(w, "%s: valid (roles: %s), but %s\n", r.File, strings.Join(r.Roles, ", "), r.reservation())
 	} else if r.OK {
 		fmt.Fprintf(w, "%s: ok (roles: %s)\n", r.File, strings.Join(r.Roles, ", "))
 	}

@@ -37,7 +37,7 @@ func newEdgeApply(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply FILE --edges PATTERN",
 		Short: "Lay a configuration file over that of edges, in waves",
-		Long: `Roll out an overlay: a file that sets streams, lanes, downlinks, rates, budgets or the log level on top of each edge's
+		Long: `Roll out an overlay: a file that sets streams, routes, downlinks, rates, budgets or the log level on top of each edge's
 own configuration. It replaces the edge's earlier overlay. The edges must have sidecar.remote: manage.
 
 The core runs the roll-out, also after this command has ended, and for edges that return or join later. An edge
@@ -95,7 +95,7 @@ func readOverlay(file string) (string, error) {
 	if strings.TrimSpace(string(text)) == "" {
 		return "", fmt.Errorf("%s is empty; for an overlay that sets nothing, write {}", file)
 	}
-	return string(text), configs.Overlay{Name: file, Text: string(text)}.Check()
+	return configs.Overlay{Name: file, Text: string(text)}.Portable()
 }
 
 func newEdgeRollback(s streams) *cobra.Command {

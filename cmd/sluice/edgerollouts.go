@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/wake"
@@ -138,6 +139,7 @@ overlays. The counts are those of today, so a replaced roll-out has no edge done
 			if one == nil || one.Text == "" && !*asJSON {
 				return fmt.Errorf("the core has no file of version %q; see 'sluice edge rollouts'", args[0])
 			}
+			one.Text = configs.Overlay{Text: one.Text}.AsWritten()
 			return printText(cmd, *asJSON, view.rollouts.Progress(one, view.edges), func(p fleet.Progress) string { return p.Text })
 		}
 		var all []fleet.Progress

@@ -145,7 +145,6 @@ sidecar:
   remote: manage # what the core may do: off, read or manage
   upstreams:
     core:
-      kind: rocketmq
       url: %s
   # For commands from the core:
   # downlinks:

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // result is what a command line comes to.
@@ -72,7 +74,7 @@ func TestConfigCheckListsEveryProblem(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := call(t, nil, "config", "check", file)
-	want := file + ":1: dta: unknown key; the nearest known key is data\n" + file + ":2: rols: unknown key; the nearest known key is roles\n"
+	want := file + ":1: dta: unknown key; did you mean data?\n" + file + ":2: rols: unknown key; did you mean roles?\n"
 	if r.out != want {
 		t.Errorf("got\n%swant\n%s", r.out, want)
 	}
@@ -119,4 +121,14 @@ func TestConfigCheckReportsObstaclesOnThisHost(t *testing.T) {
 	reference := []string{"--set", "access.admin={user: a, password: '${file:a.secret}'}"}
 	check(reference...).want(t, exitOK, "a.secret", "not checked")
 	check(append(reference, "--strict")...).want(t, exitUsage, "a.secret")
+}
+
+func TestStrictCheckFailsForMistakesButNotForOtherNotes(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "core.yaml")
+	fixture.WriteFile(t, file, "roles: [namesrv]\nnamesrv.listen: 127.0.0.1:0\ndata: "+t.TempDir())
+	call(t, []string{"SLUICE_VERSION=1.2"}, "config", "check", "--strict", file).want(t, exitOK, "SLUICE_VERSION", ": ok (roles")
+	unused := []string{"config", "check", file, "--set", "sidecar.inputs.mqtt.listen=127.0.0.1:0"}
+	call(t, nil, unused...).want(t, exitOK, "warning: --set: sidecar: has no effect", ": valid (roles")
+	call(t, nil, append(unused, "--strict", "--json")...).want(t, exitUsage, `"ok": false`, `"key": "sidecar"`)
 }

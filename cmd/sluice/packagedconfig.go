@@ -15,7 +15,7 @@ import (
 const (
 	packagedConfig = serviceConfigDir + "/" + defaultConfigFile
 	// packagedSum is the SHA-256 of that file as the package installs it.
-	packagedSum = "8c715a68794cd4f5c141aee86b63fe5c6c9acc59ff7c99963a30fa3ae626a32c"
+	packagedSum = "8d0d74fe5f20fb17f2f51b97db76141d6bf2ec135fd2571c0179fe601d55ae0a"
 )
 
 // exampleUpstream matches the line of the package's file that stands for the upstream's address.

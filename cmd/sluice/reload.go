@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/text/keynames"
 	"github.com/sluicemq/sluice/reload"
 )
 
@@ -127,6 +128,7 @@ func planReportOf(plan reload.Plan) planReport {
 
 func printPlan(w io.Writer, plan reload.Plan) {
 	for _, c := range plan.Changes {
+		c.Key = keynames.Current(c.Key)
 		line := fmt.Sprintf("~ %s: %s -> %s", c.Key, c.Old, c.New)
 		switch {
 		case c.Old == "":

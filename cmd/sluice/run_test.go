@@ -221,7 +221,7 @@ func TestRunRefuses(t *testing.T) {
 		{[]string{"--set", "roles=sidecar", "--set", "sidecar.doors.rocketmq.listen=127.0.0.1:0", "--set", "sidecar.doors.http.listen=" + busy.Addr().String()}, exitFailure, "sluice: sidecar.doors.http.listen: listen tcp"},
 		{[]string{"--set", "roles=broker", "--set", "data=" + used}, exitFailure, "in use by process"},
 		{[]string{"--set", "roles=broker", "--set", "data=" + file}, exitFailure, "not a directory"},
-		{[]string{"--set", "rols=x"}, exitUsage, "the nearest known key is roles"},
+		{[]string{"--set", "rols=x"}, exitUsage, "did you mean roles?"},
 		{[]string{"--pprof", "0.0.0.0:6060"}, exitUsage, "is not a loopback address"},
 		{[]string{"--set", "roles=broker", "--set", "broker.tls={cert: /none.pem, key: /none.key}"}, exitFailure, "load the certificate"},
 	} {

@@ -8,16 +8,15 @@ admin: {listen: 127.0.0.1:9884} # metrics, probes and the console
 
 sidecar:
   edge_id: relay
-  doors: {rocketmq: {listen: ""}, http: {listen: ""}}
+  inputs: {rocketmq: {listen: ""}, http: {listen: ""}}
   upstreams:
     core:
-      kind: rocketmq
       namesrv: [10.0.0.21:9876, 10.0.0.22:9876, 10.0.0.23:9876]
-      access_key: relay
-      secret_key_file: /etc/sluice/relay.secret
-    out: {kind: kafka, url: "kafka://10.0.0.31:9092"}
-    # out: {kind: nats, url: "nats://10.0.0.31:4222", stream: FLEET, create_stream: true}
+      user: relay
+      password_file: /etc/sluice/relay.secret
+    out: {url: "kafka://10.0.0.31:9092"}
+    # out: {url: "nats://10.0.0.31:4222", stream: FLEET, create_stream: true}
   downlinks:
     fleet: {upstream: core, from: "*", group: relay}
-  lanes:
+  routes:
     - {topics: ["*"], upstream: out}

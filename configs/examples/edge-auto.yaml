@@ -15,4 +15,4 @@ admin: {listen: 127.0.0.1:9880}
 
 sidecar:
   upstreams:
-    core: {kind: rocketmq, namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
+    core: {namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}

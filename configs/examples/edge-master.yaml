@@ -10,15 +10,13 @@ admin: {listen: 127.0.0.1:9880}
 access: {peer_secret_file: /etc/sluice/peer.key}
 
 sidecar:
-  # Keep the edge ID, the store, the upstreams and the lanes the same on both hosts.
+  # Keep the edge ID, the store, the upstreams and the routes the same on both hosts.
   edge_id: plant-7
-  doors:
+  inputs:
     rocketmq: {listen: 192.168.1.21:9800}
     http: {listen: 192.168.1.21:9801}
   upstreams:
-    core: {kind: rocketmq, namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
-  lanes:
-    - {topics: ["*"], upstream: core}
+    core: {namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
   replication:
     role: master
     id: 1

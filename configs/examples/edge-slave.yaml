@@ -10,13 +10,11 @@ access: {peer_secret_file: /etc/sluice/peer.key}
 
 sidecar:
   edge_id: plant-7
-  doors:
+  inputs:
     rocketmq: {listen: 192.168.1.22:9800}
     http: {listen: 192.168.1.22:9801}
   upstreams:
-    core: {kind: rocketmq, namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
-  lanes:
-    - {topics: ["*"], upstream: core}
+    core: {namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
   replication:
     role: slave
     id: 2

@@ -20,10 +20,10 @@ broker:
 sidecar:
   flush: sync
   store: {segment: 64MiB, max_bytes: 10GiB}
-  doors:
+  inputs:
     rocketmq: {listen: 127.0.0.1:9800}
     http: {listen: 127.0.0.1:9801}
   upstreams:
-    core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}
-  lanes:
+    core: {namesrv: [127.0.0.1:9876]}
+  routes:
     - {topics: ["*"], upstream: core}

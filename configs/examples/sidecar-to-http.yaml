@@ -8,12 +8,11 @@ admin: {listen: 127.0.0.1:9880}
 
 sidecar:
   store: {segment: 64MiB, max_bytes: 10GiB}
-  doors:
+  inputs:
     rocketmq: {listen: 127.0.0.1:9800}
     http: {listen: 127.0.0.1:9801}
   upstreams:
     hub:
-      kind: http
       url: "http://127.0.0.1:19801/v1/topics/{topic}/messages"
       content_encoding: true # gzip
       # For a database:
@@ -23,5 +22,3 @@ sidecar:
       # url: "https://example.com/events/{topic}"
       # format: lines # wraps each body in a JSON object with its properties
       # headers: [{name: X-Api-Key, value: "${file:/etc/sluice/api-key}"}]
-  lanes:
-    - {topics: ["*"], upstream: hub}

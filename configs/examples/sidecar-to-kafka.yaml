@@ -9,12 +9,10 @@ admin: {listen: 127.0.0.1:9880}
 sidecar:
   upstreams:
     core:
-      kind: kafka
-      url: kafka://127.0.0.1:9092 # tls://HOST:PORT for TLS; list several brokers
+      url: kafka://127.0.0.1:9092 # list several brokers
+      # tls: {enabled: true}
       topic: "edge.{topic}"
       transactions: false # an open transaction would hold up consumers while the link is down
       # user: plant7
-      # password: ${file:/etc/sluice/kafka-password}
+      # password_file: /etc/sluice/kafka-password
       # token: ${file:/run/sluice/kafka-token} # OAUTHBEARER, instead of a user
-  lanes:
-    - {topics: ["*"], upstream: core}

@@ -8,13 +8,10 @@ admin: {listen: 127.0.0.1:9880}
 
 sidecar:
   store: {segment: 64MiB, max_bytes: 10GiB}
-  doors:
+  inputs:
     http: {listen: 127.0.0.1:9801}
     mqtt: {listen: 127.0.0.1:1884}
   upstreams:
     cloud:
-      kind: mqtt
-      url: mqtt://127.0.0.1:1883 # or mqtts://, ws://, wss://
+      url: mqtt://127.0.0.1:1883 # or mqtts://; ws:// and wss:// also need kind: mqtt
       # topic: sites/{edge}/{topic}
-  lanes:
-    - {topics: ["*"], upstream: cloud}

@@ -8,14 +8,11 @@ admin: {listen: 127.0.0.1:9880}
 
 sidecar:
   store: {segment: 64MiB, max_bytes: 10GiB}
-  doors:
+  inputs:
     rocketmq: {listen: 127.0.0.1:9800}
     http: {listen: 127.0.0.1:9801}
   upstreams:
     jet:
-      kind: nats
       url: nats://127.0.0.1:4222
       stream: EDGE
       create_stream: true # if it is missing, with the subjects EDGE.*
-  lanes:
-    - {topics: ["*"], upstream: jet}

@@ -10,17 +10,14 @@ sidecar:
   flush: sync
   # max_age never deletes a message that has not been forwarded.
   store: {segment: 64MiB, max_bytes: 10GiB, max_age: 24h}
-  doors:
+  inputs:
     rocketmq: {listen: 127.0.0.1:9800}
     http: {listen: 127.0.0.1:9801}
   upstreams:
     core:
-      kind: rocketmq
       namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]
       timeout: 5s
       backoff: {min: 200ms, max: 1m}
-  lanes:
-    - {topics: ["*"], upstream: core}
   # Commands from the cluster, for all edges or for this one. {edge} is the edge's id.
   # downlinks:
   #   commands: {upstream: core, from: commands, tags: "all || {edge}"}

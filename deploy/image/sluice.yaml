@@ -7,7 +7,7 @@ admin:
   listen: 0.0.0.0:9880
 
 sidecar:
-  doors:
+  inputs:
     rocketmq:
       listen: 0.0.0.0:9800
       # RocketMQ clients reconnect to this address. Container runtimes set HOSTNAME and resolve it.
@@ -16,7 +16,4 @@ sidecar:
       listen: 0.0.0.0:9801
   upstreams:
     core:
-      kind: rocketmq
       namesrv: "${NAMESRV_ADDR:-127.0.0.1:9876}"
-  lanes:
-    - {topics: ["*"], upstream: core}

@@ -25,16 +25,13 @@ data:
       # Lets the core inspect and configure the sidecar.
       remote: manage
       # Only this pod can send.
-      doors:
+      inputs:
         rocketmq: {listen: 127.0.0.1:9800}
         http: {listen: 127.0.0.1:9801}
       upstreams:
         core:
-          kind: rocketmq
           # Has the address of the core. The pod uses it once, and keeps its certificate on its volume.
           token: ${JOIN_TOKEN}
-      lanes:
-        - {topics: ["*"], upstream: core}
 ---
 apiVersion: v1
 kind: Service

@@ -187,7 +187,7 @@ func (d *Door) Run(ctx context.Context) error {
 	defer interrupt()
 	server := httpguard.NewServer(requests, httpguard.Options{
 		Handler: http.HandlerFunc(d.serve), Conns: &d.conns, TLS: d.o.TLS, Timeout: patience, OnDenied: d.ingest.CountDenial, Logger: d.o.Logger,
-		OnForeign: d.countForeign, Hosts: httpguard.Hosts{Allowed: d.o.AllowedHosts, Key: "sidecar.doors.http.allowed_hosts"},
+		OnForeign: d.countForeign, Hosts: httpguard.Hosts{Allowed: d.o.AllowedHosts, Key: "sidecar.inputs.http.allowed_hosts"},
 	})
 	group, ctx := errgroup.WithContext(ctx)
 	d.open = ctx

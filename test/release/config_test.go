@@ -16,13 +16,29 @@ import (
 
 var shownKey = regexp.MustCompile(`(?m)^(\S+): (.*?) +# .*$`)
 
+// originalNames undoes the renaming of keys in the text that people read.
+var originalNames = strings.NewReplacer(
+	"sidecar.inputs.mqtt.topic_map", "sidecar.doors.mqtt.routes", "sidecar.inputs.", "sidecar.doors.", "sidecar.routes", "sidecar.lanes")
+
+// TestConfigKeysInJSON requires the names by which programs look values up.
+func TestConfigKeysInJSON(t *testing.T) {
+	t.Parallel()
+	compare(t, since(fourthRelease), atLeast{150}, func(t *testing.T, v *version) surface {
+		s := surface{}
+		for _, setting := range decode[[]struct{ Key, Value string }](t, v.run(t, "config", "show", "--json")) {
+			s[setting.Key] = setting.Value
+		}
+		return s
+	})
+}
+
 // compareConfig compares the values that 'config show' prints.
 func compareConfig(t *testing.T, some []*version, env []string, args ...string) map[*version]surface {
 	t.Helper()
 	return compare(t, some, atLeast{150}, func(t *testing.T, v *version) surface {
 		s := surface{}
 		for _, m := range shownKey.FindAllStringSubmatch(v.runWithEnv(t, env, append([]string{"config", "show"}, args...)...), -1) {
-			s[m[1]] = m[2]
+			s[originalNames.Replace(m[1])] = m[2]
 		}
 		if v.name == firstRelease {
 			// It prints this default as empty, but documents and applies "beginning".

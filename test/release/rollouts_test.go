@@ -72,6 +72,23 @@ func TestRunningRolloutUpgrade(t *testing.T) {
 	})
 }
 
+// TestOverlayWithRenamedKeysReachesAReleasedEdge uses a released core too, because any master may send the order.
+func TestOverlayWithRenamedKeysReachesAReleasedEdge(t *testing.T) {
+	t.Parallel()
+	const overlay = "sidecar:\n  inputs.http.limits: {messages: 77}\n  routes: [{topics: ['*'], upstream: hub, set: [site=a]}]\n"
+	eachRelease(t, since(fourthRelease), func(t *testing.T, released *version) {
+		c := startGatewayCore(t, released)
+		c.enrollManaged(released, "shop-1").start(released)
+		c.awaitListed(released, `shop-1 +online `)
+		c.apply(current, overlay)
+		c.expectRemoteCommands(current, "shop-1", "http.limits.messages: 77")
+		c.expectRemoteCommands(current, "shop-1", "set: [site=a]")
+		if got := current.run(t, "edge", "rollouts", "1", "-c", c.config); got != overlay {
+			t.Errorf("the roll-out's file is %q, want %q", got, overlay)
+		}
+	})
+}
+
 // budgetOverlay returns an overlay that sets the daily budget, in MiB.
 func budgetOverlay(budget int) string {
 	return fmt.Sprintf("# A budget for the link.\nsidecar: {upstreams: {hub: {daily_budget: %dMiB}}}\n", budget)

@@ -139,7 +139,7 @@ func (t trial) test(ctx context.Context) error {
 		was, existed := t.baseline[name]
 		failure := attemptError{fmt.Errorf("%s does not work: %w", name, now[name]), attemptsAfterFailure}
 		switch {
-		case now[name] == nil, !existed && !t.changes.Touch("sidecar.lanes", "sidecar.downlinks"): // a producer's new topic
+		case now[name] == nil, !existed && !t.changes.Touch("sidecar.routes", "sidecar.downlinks"): // a producer's new topic
 			continue
 		case isDenial(now[name]) && !isDenial(was):
 			failure.limit = 1

@@ -73,7 +73,7 @@ func TestEachDenialOfTheRocketMQInputCountsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		admin := adminClient{t: t, network: memnet.New(), addr: adminAddr}
 		addr := nodetest.Start(t, admin.network, t.TempDir(), adminListen, "roles=sidecar", withRules,
-			"sidecar.doors.rocketmq.users=[{user: root}, {user: pump}]").Addr(node.SidecarRocketMQ)
+			"sidecar.inputs.rocketmq.users=[{user: root}, {user: pump}]").Addr(node.SidecarRocketMQ)
 		root := signedClient(t, admin.network, addr, "root", "secret")
 		addUser(t, root, addr, "pump", "Topic:demo", "Pub")
 		addUser(t, root, addr, "unlisted", "Topic:demo", "Pub")

@@ -89,16 +89,31 @@ func (a *auth) update(section *configs.Access) error {
 	return nil
 }
 
-// upstreamSigner returns the signer of requests to a RocketMQ upstream.
-func (a *auth) upstreamSigner(c *configs.Config, u configs.Upstream) (*signature.Signer, error) {
-	if u.AccessKey == "" && c.Has(configs.RoleNamesrv) && slices.Equal(u.Namesrv, []string{c.Namesrv.Listen}) {
-		return a.signer, nil // the upstream is this node
+// upstreamSigner returns the signer of requests to a RocketMQ upstream, which withLogin has completed.
+func (a *auth) upstreamSigner(c *configs.Config, u configs.Upstream) *signature.Signer {
+	if u.User == "" && c.Has(configs.RoleNamesrv) && slices.Equal(u.Namesrv, []string{c.Namesrv.Listen}) {
+		return a.signer // the upstream is this node
 	}
-	secret, err := readSecret(u.SecretKey, u.SecretKeyFile)
+	return signature.NewSigner(signature.Credentials{AccessKey: u.User, SecretKey: u.Password})
+}
+
+// withLogin returns an upstream with its login in User and Password, whichever keys and files give it.
+func withLogin(u configs.Upstream) (configs.Upstream, error) {
+	login := u.Login()
+	password, err := readSecret(login.Password, login.PasswordFile)
 	if err != nil {
-		return nil, fmt.Errorf("secret_key_file: %w", err)
+		return u, fmt.Errorf("%s: %w", passwordFileKey(u), err)
 	}
-	return signature.NewSigner(signature.Credentials{AccessKey: u.AccessKey, SecretKey: secret}), nil
+	u.User, u.Password = login.User, password
+	return u, nil
+}
+
+// passwordFileKey returns the name under which an upstream has the file of its password.
+func passwordFileKey(u configs.Upstream) string {
+	if u.SecretKeyFile != "" {
+		return "secret_key_file"
+	}
+	return "password_file"
 }
 
 // readCredentials reads the password files. The node signs as access.inner, or else as access.admin.

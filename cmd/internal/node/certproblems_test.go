@@ -120,7 +120,7 @@ func TestASidecarWithAWrongClockSpools(t *testing.T) {
 		files := fixture.Issue(t, &ca, dated("host", time.Hour, year))
 		section := tlsKeys(files, "client_ca: "+ca.Cert)
 		core := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker", "namesrv.tls="+section, "broker.tls="+section)
-		edge := nodetest.Start(t, network, t.TempDir(), "roles=sidecar", "sidecar.doors.rocketmq.tls="+section,
+		edge := nodetest.Start(t, network, t.TempDir(), "roles=sidecar", "sidecar.inputs.rocketmq.tls="+section,
 			upstreamKey+"tls="+tlsKeys(fixture.Issue(t, &ca, dated("edge", time.Hour, year)), "enabled: true", "ca: "+ca.Cert))
 		post(t, network, edge, "early")
 		awaitReason(t, edge, "CN=edge")

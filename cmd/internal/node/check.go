@@ -120,7 +120,7 @@ func (k *checker) sidecar() {
 		k.add(in.section()+".tls", err)
 	}
 	_, err := ingestSettings(k.c)
-	k.add("sidecar.doors", err)
+	k.add("sidecar.inputs", err)
 	for _, name := range slices.Sorted(maps.Keys(k.c.Sidecar.Upstreams)) {
 		u, key := k.c.Sidecar.Upstreams[name], "sidecar.upstreams."+name
 		authority, own := u.TLS, u.TLS
@@ -129,8 +129,8 @@ func (k *checker) sidecar() {
 		k.add(key+".tls.ca", err)
 		_, err = k.certs.ClientConfig(own)
 		k.add(key+".tls.cert", err)
-		_, err = readSecret(u.SecretKey, u.SecretKeyFile)
-		k.add(key+".secret_key_file", err)
+		_, err = readSecret("", u.Login().PasswordFile)
+		k.add(key+"."+passwordFileKey(u), err)
 		if u.Credentials != "" { // run starts without them, but cannot connect
 			k.add(key+".credentials", upstream.CheckNATSCredentials(u.Credentials))
 		}

@@ -21,7 +21,7 @@ import (
 var everyListener = []string{
 	"roles=[namesrv, controller, broker, sidecar]", "admin.listen=127.0.0.1:0", "namesrv.listen=127.0.0.1:0", "gateway.listen=127.0.0.1:0",
 	"controller={listen: '127.0.0.1:0', peer_listen: '127.0.0.1:0'}", "broker={listen: '127.0.0.1:0', namesrv: [], store: {segment: 8MiB, index: false}}",
-	"sidecar.doors={rocketmq: {listen: '127.0.0.1:0'}, http: {listen: '127.0.0.1:0'}, mqtt: {listen: '127.0.0.1:0'}, syslog: {tcp: '127.0.0.1:0'}}",
+	"sidecar.inputs={rocketmq: {listen: '127.0.0.1:0'}, http: {listen: '127.0.0.1:0'}, mqtt: {listen: '127.0.0.1:0'}, syslog: {tcp: '127.0.0.1:0'}}",
 	"sidecar.store={segment: 8MiB, index: false}",
 }
 
@@ -92,7 +92,7 @@ func TestCheckCoversEveryPath(t *testing.T) {
 			}
 		}
 		for _, path := range []string{filepath.Join(dir, "file"), filepath.Join(dir, "file", "below")} {
-			value := cmp.Or(map[string]string{"sidecar.doors.mqtt.listen": "unix:" + path}[name], path)
+			value := cmp.Or(map[string]string{"sidecar.inputs.mqtt.listen": "unix:" + path}[name], path)
 			found, err := checkAndOpen(t, append(slices.Clip(settings), name+"="+value)...)
 			if !strings.Contains(found, ": "+name+": ") && !strings.Contains(found, filepath.Join(dir, "file")) || err == nil && name != core+"credentials" {
 				t.Errorf("%s=%s: Check found %q, and Open returned %v", name, value, found, err)
@@ -116,16 +116,16 @@ func TestCheckAgreesWithOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	for settings, want := range map[string]string{
-		"log.level=info":                                                                          "",
-		"admin.listen=" + busy.Addr().String():                                                    "admin.listen: cannot listen",
-		"namesrv.listen=192.0.2.1:0":                                                              "namesrv.listen: cannot listen",
-		"sidecar.doors.syslog.udp=192.0.2.1:0":                                                    "syslog.udp: cannot listen",
-		"data=" + dir + " sidecar.upstreams.core.url=sluice://127.0.0.1:1":                        "is not a directory",
-		"access.authentication=true":                                                              "no super user",
-		"data=" + dir + "/link":                                                                   "no such file",
-		"broker.tls.cert=" + cert + " broker.tls.key=" + otherKey:                                 "does not match",
-		"broker.store.dir=" + dir + "/s sidecar.store.dir=" + dir + "/s/":                         "cannot share",
-		"sidecar.doors.http.unix.path=" + dir + "/a sidecar.doors.http.unix.groups=no-such-group": "no-such-group",
+		"log.level=info":                                                   "",
+		"admin.listen=" + busy.Addr().String():                             "admin.listen: cannot listen",
+		"namesrv.listen=192.0.2.1:0":                                       "namesrv.listen: cannot listen",
+		"sidecar.inputs.syslog.udp=192.0.2.1:0":                            "syslog.udp: cannot listen",
+		"data=" + dir + " sidecar.upstreams.core.url=sluice://127.0.0.1:1": "is not a directory",
+		"access.authentication=true":                                       "no super user",
+		"data=" + dir + "/link":                                            "no such file",
+		"broker.tls.cert=" + cert + " broker.tls.key=" + otherKey:          "does not match",
+		"broker.store.dir=" + dir + "/s sidecar.store.dir=" + dir + "/s/":  "cannot share",
+		"sidecar.inputs.http.unix.path=" + dir + "/a sidecar.inputs.http.unix.groups=no-such-group": "no-such-group",
 	} {
 		found, err := checkAndOpen(t, strings.Fields(settings)...)
 		if !strings.Contains(found, want) || (found == "") != (err == nil) {

@@ -41,7 +41,7 @@ func (n *Node) openConsole(c *configs.Config) {
 // sidecarConsole returns the console for the sidecar's HTTP input.
 func (n *Node) sidecarConsole(input *configs.HTTPDoor) http.Handler {
 	return n.console.Handler(console.Listener{
-		Hosts: httpguard.Hosts{Allowed: input.AllowedHosts, Key: "sidecar.doors.http.allowed_hosts"}, IsInput: true,
+		Hosts: httpguard.Hosts{Allowed: input.AllowedHosts, Key: "sidecar.inputs.http.allowed_hosts"}, IsInput: true,
 	})
 }
 

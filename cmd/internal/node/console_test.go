@@ -62,8 +62,8 @@ func TestConsoleOfABrokerSlave(t *testing.T) {
 func TestConsoleOverAUnixSocket(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(socketstest.Dir(t), "http")
-	nodetest.Start(t, nil, t.TempDir(), "roles=sidecar", "sidecar.doors.rocketmq.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0",
-		"sidecar.doors.http.unix.path="+path, upstreamKey+"namesrv="+nodetest.Start(t, nil, t.TempDir(), "roles=namesrv", "namesrv.listen=127.0.0.1:0").Addr(node.Namesrv))
+	nodetest.Start(t, nil, t.TempDir(), "roles=sidecar", "sidecar.inputs.rocketmq.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0",
+		"sidecar.inputs.http.unix.path="+path, upstreamKey+"namesrv="+nodetest.Start(t, nil, t.TempDir(), "roles=namesrv", "namesrv.listen=127.0.0.1:0").Addr(node.Namesrv))
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}}

@@ -75,7 +75,7 @@ func (s *securedSite) token(edge string) *enroll.Token {
 func (s *securedSite) edgeOptions(dir string, token *enroll.Token) node.Options {
 	s.edges++
 	return nodetest.Options(s.shop, dir, "roles=sidecar", upstreamKey+"token="+token.Text(), shortBackoff, "sidecar.downlinks.orders={upstream: core, from: orders}",
-		fmt.Sprintf("sidecar.doors.http.listen=127.0.0.1:%d", 20000+s.edges), fmt.Sprintf("sidecar.doors.rocketmq.listen=127.0.0.1:%d", 21000+4*s.edges))
+		fmt.Sprintf("sidecar.inputs.http.listen=127.0.0.1:%d", 20000+s.edges), fmt.Sprintf("sidecar.inputs.rocketmq.listen=127.0.0.1:%d", 21000+4*s.edges))
 }
 
 func (s *securedSite) runEdge(dir string, token *enroll.Token) *nodetest.Node {

@@ -83,7 +83,7 @@ func TestOnlyAConfiguredGRPCPortMustBeFree(t *testing.T) {
 	}
 	expect(address)
 	expect("", "grpc.listen=")
-	expect("", "sidecar.doors.http.listen="+address)
+	expect("", "sidecar.inputs.http.listen="+address)
 	taken, err := network.Listen(address)
 	must(t, err)
 	defer func() { must(t, taken.Close()) }()

@@ -156,7 +156,7 @@ func TestAListenersCertificateIsCheckedAsTimePasses(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		cert, key = fixture.Certificate(t) // valid from the first to the third hour of any bubble
 	})
-	for roles, listener := range map[string]string{"namesrv": "namesrv.tls", "sidecar,broker,namesrv": "sidecar.doors.http.tls"} {
+	for roles, listener := range map[string]string{"namesrv": "namesrv.tls", "sidecar,broker,namesrv": "sidecar.inputs.http.tls"} {
 		synctest.Test(t, func(t *testing.T) {
 			n := nodetest.Start(t, memnet.New(), t.TempDir(), "roles="+roles, fmt.Sprintf("%s={cert: %q, key: %q}", listener, cert, key))
 			expectProblems(t, n, time.Second, "certificate-invalid", "not valid before 2000-01-01T01:00:00Z")

@@ -18,7 +18,7 @@ import (
 
 // An input has the keys that all doors (inputs) treat alike, and the functions that differ.
 type input struct {
-	name   string // below sidecar.doors, and in ingest.Settings
+	name   string // below sidecar.inputs, and in ingest.Settings
 	limits configs.Limits
 	users  []configs.DoorUser
 	unix   configs.UnixSocket
@@ -28,7 +28,7 @@ type input struct {
 	port      func(*sidecar.Sidecar, listen.Network) string // returns the bound TCP or UDP address
 }
 
-func (in input) section() string { return "sidecar.doors." + in.name }
+func (in input) section() string { return "sidecar.inputs." + in.name }
 
 // inputsOf returns all inputs, enabled or not.
 func inputsOf(d *configs.Doors) []input {

@@ -57,8 +57,8 @@ func TestCheckLoadsTheCertificateOfADisabledInput(t *testing.T) {
 	dir := t.TempDir()
 	missing := filepath.Join(dir, "missing.pem")
 	c, err := configs.Loader{Set: []string{
-		"roles=sidecar", "data=" + dir, "sidecar.doors.rocketmq.listen=127.0.0.1:0",
-		fmt.Sprintf("sidecar.doors.http={listen: '', tls: {cert: %q, key: %[1]q}}", missing),
+		"roles=sidecar", "data=" + dir, "sidecar.inputs.rocketmq.listen=127.0.0.1:0",
+		fmt.Sprintf("sidecar.inputs.http={listen: '', tls: {cert: %q, key: %[1]q}}", missing),
 	}}.Load()
 	fixture.Must(t, err)
 	if problems := Check(c, false); len(problems) != 1 || problems[0].Key != "sidecar.doors.http.tls" {
@@ -67,14 +67,14 @@ func TestCheckLoadsTheCertificateOfADisabledInput(t *testing.T) {
 }
 
 func TestBindErrorNamesItsKey(t *testing.T) {
-	c, err := configs.Loader{Set: []string{"sidecar.doors.syslog={tcp: '127.0.0.1:514', udp: '127.0.0.1:514', unix: /run/log}"}}.Load()
+	c, err := configs.Loader{Set: []string{"sidecar.inputs.syslog={tcp: '127.0.0.1:514', udp: '127.0.0.1:514', unix: /run/log}"}}.Load()
 	fixture.Must(t, err)
 	port := netip.MustParseAddrPort("127.0.0.1:514")
 	for key, addr := range map[string]net.Addr{
 		"tcp": net.TCPAddrFromAddrPort(port), "udp": net.UDPAddrFromAddrPort(port), "unix": &net.UnixAddr{Net: "unixgram", Name: "/run/log"},
 	} {
 		err := roleError(c, configs.RoleSidecar, &net.OpError{Op: "listen", Net: addr.Network(), Addr: addr, Err: os.ErrPermission})
-		if !strings.HasPrefix(err.Error(), "sidecar.doors.syslog."+key+": ") {
+		if !strings.HasPrefix(err.Error(), "sidecar.inputs.syslog."+key+": ") {
 			t.Errorf("want the key %s, have: %v", key, err)
 		}
 	}

@@ -76,7 +76,7 @@ func TestADownlinkUsesUpTheBudgetAndStopsTheLink(t *testing.T) {
 		must(t, admin.CreateTopic(t.Context(), atCore, core.Addr(node.Broker), oneQueue("orders")))
 		start := func(budget int) *nodetest.Node {
 			return nodetest.Start(t, network, dir, "roles=sidecar", ordersDownlink, fmt.Sprint(upstreamKey, "daily_budget=", budget),
-				"sidecar.lanes=[{topics: [demo], upstream: core}]")
+				"sidecar.routes=[{topics: [demo], upstream: core}]")
 		}
 		edge := start(budget)
 		for range messages {
@@ -114,7 +114,7 @@ func TestALoopbackAddressFromARemoteCoreIsNamed(t *testing.T) {
 		nodetest.Start(t, there, t.TempDir(), "roles=namesrv,broker", "namesrv.listen=10.0.0.2:9876",
 			"broker={listen: '10.0.0.2:10911', advertise: '127.0.0.1:10911', namesrv: ['10.0.0.2:9876']}")
 		edge := nodetest.Start(t, here, t.TempDir(), "roles=sidecar", upstreamKey+"namesrv=10.0.0.2:9876",
-			"sidecar.doors={rocketmq: {listen: '10.0.0.1:9800', vip_channel: false}, http: {listen: '10.0.0.1:9801'}}")
+			"sidecar.inputs={rocketmq: {listen: '10.0.0.1:9800', vip_channel: false}, http: {listen: '10.0.0.1:9801'}}")
 		awaitReason(t, edge, "advertises 127.0.0.1:10911, a loopback address")
 	})
 }

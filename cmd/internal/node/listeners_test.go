@@ -23,7 +23,7 @@ import (
 
 // inputSpecs returns the rows of the sidecar's inputs.
 func inputSpecs() []listen.Spec {
-	return slices.DeleteFunc(slices.Clone(listen.Table), func(s listen.Spec) bool { return !strings.HasPrefix(s.Section, "sidecar.doors.") })
+	return slices.DeleteFunc(slices.Clone(listen.Table), func(s listen.Spec) bool { return !strings.HasPrefix(s.Section, "sidecar.inputs.") })
 }
 
 // freeAddress returns a value for the key of s.
@@ -79,7 +79,7 @@ func TestSlaveLeavesNothingQueuedAtAnyInput(t *testing.T) {
 	t.Parallel()
 	master := offlineSidecar(t, 1, "master")
 	master.start()
-	m := offlineSidecar(t, 2, "slave", "sidecar.doors.rocketmq.vip_channel=false")
+	m := offlineSidecar(t, 2, "slave", "sidecar.inputs.rocketmq.vip_channel=false")
 	m.master = master.Addr(node.Replication)
 	files := map[string]*os.File{}
 	for _, s := range inputSpecs() {

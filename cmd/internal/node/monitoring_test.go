@@ -96,7 +96,7 @@ func scrapeFleet(t *testing.T) (scrapes []string) {
 		core := nodetest.Start(t, network, t.TempDir(), adminListen, "roles=namesrv,broker", "broker.max_message=1KiB")
 		edge := nodetest.Start(t, network, t.TempDir(), "admin.listen=127.0.0.1:0", "roles=sidecar",
 			"sidecar.upstreams={core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}, away: {kind: rocketmq, namesrv: [127.0.0.1:1]}}",
-			"sidecar.lanes=[{topics: [demo], upstream: core}, {topics: [demo], upstream: away}]",
+			"sidecar.routes=[{topics: [demo], upstream: core}, {topics: [demo], upstream: away}]",
 			"sidecar.downlinks={orders: {upstream: core, from: orders}}")
 		time.Sleep(time.Second)
 		post(t, network, edge, "small", strings.Repeat("large", 1000))

@@ -98,7 +98,7 @@ func TestEveryPartitionOfRolesForwards(t *testing.T) {
 				var last *nodetest.Node
 				for roles := range strings.FieldsSeq(partition) {
 					last = nodetest.Start(t, network, dir, "roles="+roles, shortBackoff,
-						"broker.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0")
+						"broker.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0")
 					synctest.Wait() // a broker registers
 					var got, want []node.ListenerName
 					for role := range strings.SplitSeq(roles, ",") {
@@ -183,11 +183,11 @@ func TestReloadAppliesAllChangesOrNone(t *testing.T) {
 func TestFailedOpenReleasesEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
-		o := nodetest.Options(network, dir, "sidecar.doors.mqtt.listen=127.0.0.1:1883")
+		o := nodetest.Options(network, dir, "sidecar.inputs.mqtt.listen=127.0.0.1:1883")
 		o.Pprof = netip.MustParseAddrPort("127.0.0.1:6060")
 		for _, tt := range []struct{ port, key string }{
 			{"6060", "profiles"}, {"9876", "namesrv.listen"}, {"10911", "broker.listen"},
-			{"9800", "sidecar.doors.rocketmq.listen"}, {"9801", "sidecar.doors.http.listen"}, {"1883", "sidecar.doors.mqtt.listen"},
+			{"9800", "sidecar.inputs.rocketmq.listen"}, {"9801", "sidecar.inputs.http.listen"}, {"1883", "sidecar.inputs.mqtt.listen"},
 		} {
 			busy, err := network.Listen("127.0.0.1:" + tt.port)
 			must(t, err)
@@ -229,6 +229,6 @@ func TestInvalidConfigurationIsAConfigError(t *testing.T) {
 func TestVIPChannelLeavesADoorItsPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
-		post(t, network, nodetest.Start(t, network, t.TempDir(), "sidecar.doors.http.listen=127.0.0.1:10909"), "hello")
+		post(t, network, nodetest.Start(t, network, t.TempDir(), "sidecar.inputs.http.listen=127.0.0.1:10909"), "hello")
 	})
 }

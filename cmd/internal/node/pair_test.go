@@ -58,7 +58,7 @@ func newMember(t *testing.T, network sockets.Network, store string, id int, sett
 	m.options = nodetest.Options(network, t.TempDir(), append([]string{
 		"roles=" + store, fmt.Sprintf("%s.replication.id=%d", store, id), store + ".replication.max_lag=60s", "reload.watch=false",
 		store + ".replication.listen=127.0.0.1:0", "broker.listen=127.0.0.1:0",
-		"sidecar.doors.rocketmq.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0",
+		"sidecar.inputs.rocketmq.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0",
 		upstreamKey + "backoff={min: 10ms, max: 100ms}",
 	}, settings...)...)
 	m.options.Loader.File = filepath.Join(t.TempDir(), "sluice.yaml")

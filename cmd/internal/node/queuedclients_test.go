@@ -47,7 +47,7 @@ func bootWithQueuedClient(t *testing.T, m *member, grace time.Duration) (n *node
 	must(t, err)
 
 	m.role = "auto"
-	m.set("roles=sidecar,controller", anyControllerPorts, "sidecar.doors.http.listen="+address)
+	m.set("roles=sidecar,controller", anyControllerPorts, "sidecar.inputs.http.listen="+address)
 	m.writeFile()
 	n, err = node.OpenWithSockets(m.options, inherited, grace)
 	must(t, err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -70,8 +71,12 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 	s, changes := t.Sidecar(), configs.Diff(old, next)
 	sidecarChanged := s != nil && changes.Touch("sidecar")
 	var settings sidecar.Settings
+	var secrets map[string]string
 	if sidecarChanged {
 		if settings, err = t.nextSidecarSettings(s, old, next, changes); err != nil {
+			return err
+		}
+		if secrets, err = upstreamSecrets(next); err != nil {
 			return err
 		}
 	}
@@ -79,9 +84,9 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 		return err
 	}
 	if sidecarChanged {
-		for name, u := range next.Sidecar.Upstreams {
+		for name, secret := range secrets {
 			if useSecret := upstream.Adapt(settings.Upstreams[name].Sender).Features().UseSecret; useSecret != nil {
-				useSecret(cmp.Or(u.Token, u.Password))
+				useSecret(secret)
 			}
 		}
 		applySidecar(s, settings)
@@ -95,6 +100,19 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 	}
 	t.retryUpstreams()
 	return nil
+}
+
+// upstreamSecrets returns the token or password of each upstream, by name.
+func upstreamSecrets(c *configs.Config) (map[string]string, error) {
+	secrets := map[string]string{}
+	for name, configured := range c.Sidecar.Upstreams {
+		u, err := withLogin(configured)
+		if err != nil {
+			return nil, fmt.Errorf("upstream %s: %w", name, err)
+		}
+		secrets[name] = cmp.Or(u.Token, u.Password)
+	}
+	return secrets, nil
 }
 
 // RetryRoute is the control route that has a sidecar try its upstreams at once.
@@ -115,7 +133,7 @@ func (t reloadTarget) Vitals(ctx context.Context, changes configs.Changes) reloa
 		return nil
 	}
 	return s.Vitals(ctx, func(upstream string) bool {
-		return changes.Touch("sidecar.lanes", "sidecar.downlinks", "sidecar.upstreams."+upstream)
+		return changes.Touch("sidecar.routes", "sidecar.downlinks", "sidecar.upstreams."+upstream)
 	})
 }
 
@@ -141,7 +159,8 @@ func keepsSender(old *configs.Config, changes configs.Changes, name string, send
 	if upstream.Adapt(sender).Features().UseSecret != nil && old.Stale() {
 		prefix := "sidecar.upstreams." + name
 		changes = slices.DeleteFunc(slices.Clone(changes), func(c configs.Change) bool {
-			return (c.Key == prefix+".password" || c.Key == prefix+".token") && c.Old == c.New // both are set, and so masked
+			isSecret := c.Key == prefix+".password" || c.Key == prefix+".password_file" || c.Key == prefix+".token"
+			return isSecret && c.Old == c.New // two masks, or one path
 		})
 	}
 	return !changes.Reconnects(name)

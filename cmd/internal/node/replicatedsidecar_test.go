@@ -58,7 +58,7 @@ func TestSidecarStateSurvivesARoleChange(t *testing.T) {
 				return nodetest.Start(t, network, coreDir, "roles=namesrv,broker", "broker.max_message=4KiB")
 			}
 			core := startCore()
-			p := newPair(t, network, "sidecar", "sidecar.doors.mqtt.listen=127.0.0.1:0",
+			p := newPair(t, network, "sidecar", "sidecar.inputs.mqtt.listen=127.0.0.1:0",
 				"sidecar.streams=[{name: samples, topics: [samples], max_messages: 2, when_full: drop-oldest}]").start()
 			p.master.post("demo", "1", strings.Repeat("too large ", 1000), "2")
 			const publishRetained, publishAck = 0x33, "\x40\x02\x00\x01"
@@ -154,7 +154,7 @@ func TestSuspendedSidecarRejectsAndLosesNothing(t *testing.T) {
 	network, log := memnet.New(), filepath.Join(t.TempDir(), "app.log")
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
 	p := newPair(t, network, "sidecar", "sidecar.streams=[{name: all, topics: ['*'], when_full: drop-oldest}]")
-	p.master.set("sidecar.doors.syslog={tcp: '127.0.0.1:0', topic: syslog}", fmt.Sprintf("sidecar.doors.tail={poll: 1s, files: [{paths: [%q], topic: lines}]}", log))
+	p.master.set("sidecar.inputs.syslog={tcp: '127.0.0.1:0', topic: syslog}", fmt.Sprintf("sidecar.inputs.tail={poll: 1s, files: [{paths: [%q], topic: lines}]}", log))
 	m := p.start().master
 	m.post("demo", "1")
 	p.slave.Stop()

@@ -32,8 +32,8 @@ func TestRoleChangesKeepAddressesAndLeakNothing(t *testing.T) {
 			p := newPair(t, nil, store, "broker.namesrv="+core, upstreamKey+"namesrv="+core)
 			for _, m := range []*member{p.master, p.slave} {
 				dir := socketstest.Dir(t)
-				m.set("sidecar.doors.mqtt.listen=127.0.0.1:0", "sidecar.doors.http.unix.path="+dir+"/http",
-					fmt.Sprintf("sidecar.doors.syslog={tcp: '127.0.0.1:0', udp: '127.0.0.1:0', unix: %s/log}", dir))
+				m.set("sidecar.inputs.mqtt.listen=127.0.0.1:0", "sidecar.inputs.http.unix.path="+dir+"/http",
+					fmt.Sprintf("sidecar.inputs.syslog={tcp: '127.0.0.1:0', udp: '127.0.0.1:0', unix: %s/log}", dir))
 			}
 			p.start()
 			change := func() {
@@ -82,7 +82,7 @@ func TestRoleChangesKeepAddressesAndLeakNothing(t *testing.T) {
 func TestFailedOpenOfAReplicaReleasesEverything(t *testing.T) {
 	for store, ports := range map[string]map[string]string{
 		"broker":  {"broker.listen": "7001", "broker.replication.listen": "7002"},
-		"sidecar": {"sidecar.doors.rocketmq.listen": "7001", "sidecar.doors.http.listen": "7002", "sidecar.doors.mqtt.listen": "7003", "sidecar.replication.listen": "7004"},
+		"sidecar": {"sidecar.inputs.rocketmq.listen": "7001", "sidecar.inputs.http.listen": "7002", "sidecar.inputs.mqtt.listen": "7003", "sidecar.replication.listen": "7004"},
 	} {
 		t.Run(store, func(t *testing.T) {
 			network, dir := memnet.New(), t.TempDir()

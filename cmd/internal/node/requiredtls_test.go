@@ -93,9 +93,9 @@ func TestListenersAcceptOnlyCertificatesFromTheClientCA(t *testing.T) {
 		section := tlsKeys(fixture.Issue(t, ca, x509.Certificate{}), "client_ca: "+ca.Cert)
 		settings := []string{
 			"roles=namesrv,broker,sidecar,controller", "gateway.listen=127.0.0.1:443", "controller.peer_listen=127.0.0.1:0",
-			"sidecar.doors.mqtt.listen=127.0.0.1:1883", "sidecar.doors.mqtt.routes=[{filter: '#', topic: demo}]", "sidecar.doors.syslog.tcp=127.0.0.1:6514",
+			"sidecar.inputs.mqtt.listen=127.0.0.1:1883", "sidecar.inputs.mqtt.topic_map=[{filter: '#', topic: demo}]", "sidecar.inputs.syslog.tcp=127.0.0.1:6514",
 		}
-		for _, key := range strings.Fields("namesrv broker controller gateway sidecar.doors.rocketmq sidecar.doors.http sidecar.doors.mqtt sidecar.doors.syslog") {
+		for _, key := range strings.Fields("namesrv broker controller gateway sidecar.inputs.rocketmq sidecar.inputs.http sidecar.inputs.mqtt sidecar.inputs.syslog") {
 			settings = append(settings, key+".tls="+section)
 		}
 		n := nodetest.Start(t, network, t.TempDir(), settings...)
@@ -129,7 +129,7 @@ func TestRocketMQPortsRejectPlainTextIfRequired(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			network, section := memnet.New(), tlsKeys(*newAuthority(t, "own"), fmt.Sprint("required: ", required))
 			n := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker,sidecar,controller", "controller.peer_listen=127.0.0.1:0",
-				"namesrv.tls="+section, "broker.tls="+section, "controller.tls="+section, "sidecar.doors.rocketmq.tls="+section)
+				"namesrv.tls="+section, "broker.tls="+section, "controller.tls="+section, "sidecar.inputs.rocketmq.tls="+section)
 			secure := connect(t, client.Options{Network: network, TLS: presenting(t, nil)})
 			const brokerVIP, sidecarVIP = "127.0.0.1:10909", "127.0.0.1:9798"
 			for _, address := range []string{n.Addr(node.Namesrv), n.Addr(node.Broker), brokerVIP, n.Addr(node.Controller), n.Addr(node.SidecarRocketMQ), sidecarVIP} {
@@ -186,7 +186,7 @@ func TestANodeReachesItsOwnListeners(t *testing.T) {
 			post(t, s.network, core, "from its own sidecar")
 			command := connect(t, client.Options{Network: node.ContactOf(core.Config()).TLS.Network(s.network)})
 			awaitBodies(t, command, "demo", "from its own sidecar")
-			post(t, s.network, s.startEdge(t.TempDir(), "wss://core.example.com", "sidecar.doors.rocketmq.listen=", "sidecar.doors.http.listen=127.0.0.1:0"), "from an edge")
+			post(t, s.network, s.startEdge(t.TempDir(), "wss://core.example.com", "sidecar.inputs.rocketmq.listen=", "sidecar.inputs.http.listen=127.0.0.1:0"), "from an edge")
 			eventually(t, func() error {
 				if bodies, err := bodiesOf(t.Context(), command, "demo"); len(bodies) != 2 {
 					return fmt.Errorf("%s: the core has %q: %w", listeners, bodies, err)
@@ -229,7 +229,7 @@ func TestFormerMastersRelayClientsThatNeedCertificates(t *testing.T) {
 			network, ca := memnet.New(), newAuthority(t, "ca")
 			section := tlsKeys(*newAuthority(t, "own"), "client_ca: "+ca.Cert)
 			nodetest.Start(t, network, t.TempDir(), "roles=namesrv", "namesrv.tls="+section)
-			key := map[string]string{"broker": "broker.tls=", "sidecar": "sidecar.doors.rocketmq.tls="}[store]
+			key := map[string]string{"broker": "broker.tls=", "sidecar": "sidecar.inputs.rocketmq.tls="}[store]
 			p := newPair(t, network, store, key+section).start()
 			c := connect(t, client.Options{Network: network, TLS: presenting(t, new(fixture.Issue(t, ca, x509.Certificate{})))})
 			must(t, admin.CreateTopic(t.Context(), c, p.master.Addr(listener), oneQueue("orders")))

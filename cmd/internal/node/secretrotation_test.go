@@ -29,6 +29,7 @@ func TestSenderOutlastsOnlyANewSecretInItsFile(t *testing.T) {
 		want      bool
 	}{
 		{token, token, true}, {"user: a, " + password, "user: a, " + password, true},
+		{"user: a, password_file: " + secret, "user: a, password_file: " + secret, true},
 		{token, "", false}, {"user: a, " + password, "user: b, " + password, false}, {"token: a", "token: b", false},
 	} {
 		old, next := load(c.old, "first"), load(c.next, "second")

@@ -32,7 +32,10 @@ type senderConfig struct {
 }
 
 func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error) {
-	u := c.Sidecar.Upstreams[name]
+	u, err := withLogin(c.Sidecar.Upstreams[name])
+	if err != nil {
+		return nil, err
+	}
 	tlsConfig, err := n.certs.ClientConfig(u.TLS)
 	if err != nil {
 		return nil, err
@@ -41,10 +44,7 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 }
 
 func (n *Node) newRocketMQ(u senderConfig) (upstream.Sender, error) {
-	signer, err := n.auth.upstreamSigner(u.config, u.Upstream)
-	if err != nil {
-		return nil, err
-	}
+	signer := n.auth.upstreamSigner(u.config, u.Upstream)
 	o := upstream.RocketMQOptions{
 		NameServers: u.Namesrv, TLS: u.tlsConfig, Signer: signer, Group: u.Group, MaxBatchBytes: int(u.Batch.Bytes),
 		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,

@@ -145,7 +145,7 @@ func (n *Node) openWithInheritedSockets() error {
 	}
 	for _, address := range inherited.Unused() {
 		n.log.Warn("no door has the address of an inherited socket, so its clients get no response; "+
-			"configure it under sidecar.doors or remove it from the socket unit", "address", address)
+			"configure it under sidecar.inputs or remove it from the socket unit", "address", address)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func TestSidecarVIPPort(t *testing.T) {
 		expectForwarded(t, network, namesrvAddr, "old")
 	})
 	run("has the users of the input", func(t *testing.T, network *memnet.Network) {
-		nodetest.Start(t, network, t.TempDir(), "sidecar.doors.rocketmq.users=[{user: a, password: secret}]")
+		nodetest.Start(t, network, t.TempDir(), "sidecar.inputs.rocketmq.users=[{user: a, password: secret}]")
 		if err := sendAt(t, network, sidecarVIP); err == nil || protocol.AsError(err).Code != protocol.NoPermission {
 			t.Errorf("an unsigned send: %v", err)
 		}
@@ -65,7 +65,7 @@ func TestSidecarVIPPort(t *testing.T) {
 		n.Log.Wait(t, "cannot open the VIP port")
 	})
 	for _, setting := range []string{
-		"sidecar.doors.rocketmq.vip_channel=false",
+		"sidecar.inputs.rocketmq.vip_channel=false",
 		upstreamKey + "namesrv=localhost:9798",
 		"sidecar.upstreams={core: {kind: nats, stream: S, url: 'nats://127.0.0.1:4222, nats://127.0.0.1:9798'}}",
 	} {
@@ -75,7 +75,7 @@ func TestSidecarVIPPort(t *testing.T) {
 			must(t, err)
 		})
 	}
-	for _, key := range []string{"sidecar.doors.http.listen", "sidecar.doors.mqtt.listen", "sidecar.doors.syslog.tcp", "namesrv.listen", "broker.listen"} {
+	for _, key := range []string{"sidecar.inputs.http.listen", "sidecar.inputs.mqtt.listen", "sidecar.inputs.syslog.tcp", "namesrv.listen", "broker.listen"} {
 		run("is left to "+key, func(t *testing.T, network *memnet.Network) {
 			nodetest.Start(t, network, t.TempDir(), key+"="+sidecarVIP).Log.Wait(t, "another use for the VIP port")
 		})
@@ -86,8 +86,8 @@ func TestVIPPortFollowsTheMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		p := newPair(t, network, "sidecar")
-		p.master.set("sidecar.doors.rocketmq.listen=127.0.0.1:9800")
-		p.slave.set("sidecar.doors.rocketmq.listen=127.0.0.1:9810")
+		p.master.set("sidecar.inputs.rocketmq.listen=127.0.0.1:9800")
+		p.slave.set("sidecar.inputs.rocketmq.listen=127.0.0.1:9810")
 		p.start()
 		master, slave := sidecarVIP, "127.0.0.1:9808"
 		for range 3 {
@@ -109,7 +109,7 @@ func TestVIPPortFollowsTheMaster(t *testing.T) {
 func TestReplicaLeavesThePortBelowToOthers(t *testing.T) {
 	t.Parallel()
 	network := memnet.New()
-	m := newMember(t, network, "sidecar", 1, "sidecar.doors.rocketmq.listen=127.0.0.1:9800", "sidecar.replication.listen="+sidecarVIP)
+	m := newMember(t, network, "sidecar", 1, "sidecar.inputs.rocketmq.listen=127.0.0.1:9800", "sidecar.replication.listen="+sidecarVIP)
 	m.start()
 	m.Log.Wait(t, "another use for the VIP port")
 
@@ -135,7 +135,7 @@ func TestInheritedVIPSocket(t *testing.T) {
 			must(t, err)
 			t.Cleanup(func() { _ = inherited.Close() }) // a replica has closed it
 
-			m := offlineSidecar(t, 1, role, fmt.Sprint("sidecar.doors.rocketmq.listen=127.0.0.1:", port))
+			m := offlineSidecar(t, 1, role, fmt.Sprint("sidecar.inputs.rocketmq.listen=127.0.0.1:", port))
 			if role == "slave" {
 				m.master = harness.FreeAddr(t)
 			}

@@ -24,7 +24,7 @@ type URL struct {
 // ParseURLs parses gateway URLs that are separated by commas. wss and tls mean the same.
 func ParseURLs(list string) ([]URL, error) {
 	if strings.Contains(list, "@") { // not quoted, because it may be a password
-		return nil, errors.New("a gateway's URL has no user or password; use access_key and secret_key")
+		return nil, errors.New("a gateway's URL has no user or password; use the keys user and password")
 	}
 	var urls []URL
 	for text := range strings.SplitSeq(list, ",") {

@@ -34,7 +34,7 @@ type Spec struct {
 	AvoidsVIP      bool // the broker's VIP port is an error here; other listeners take precedence over it
 }
 
-const inputs = "sidecar.doors."
+const inputs = "sidecar.inputs."
 
 // Table has all listeners but the VIP ports. Of two that clash, the later one is reported.
 var Table = []Spec{

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/text/keynames"
 	"github.com/sluicemq/sluice/internal/text/units"
 )
 
@@ -74,7 +75,7 @@ func replicationRisks(s *replica.Status) (found health.List) {
 	}
 	for _, d := range s.Differences {
 		if len(d.Keys) > 0 {
-			found.Addf(settingsDiffer, d.Address, "replica %d at %s has other values for %s", d.ID, d.Address, strings.Join(d.Keys, ", "))
+			found.Addf(settingsDiffer, d.Address, "replica %d at %s has other values for %s", d.ID, d.Address, strings.Join(keynames.AllCurrent(d.Keys), ", "))
 		}
 		if d.ClockAheadSeconds != 0 {
 			found.Addf(clocksDiffer, d.Address, "the clock of replica %d at %s differs from this host's by %+d s", d.ID, d.Address, d.ClockAheadSeconds)

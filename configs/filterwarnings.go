@@ -29,6 +29,10 @@ var (
 		{`[^.][*>]|[*>][^.]|(^|[/.])[#+]($|[/.])`, "the wildcards are * and >, and each must stand alone between dots"},
 		{`[|,;]`, "a downlink has one subject, so add a downlink for each"},
 	}
+	mqttFilterTypos = []typo{
+		{`(^|[/.])[*>]+($|[/.])|\*$`, "the wildcards are + for one level and # for all further ones"},
+		{`, |\|\|`, "a mapping has one filter, so add a mapping for each"},
+	}
 )
 
 // adviceOn returns the advice for the first typo in a tag or subject, or "".
@@ -48,7 +52,7 @@ func (c *Config) warnOfDownlinks() {
 		up := c.Sidecar.Upstreams[d.Upstream]
 		c.warnOfTags(key+".tags", d.Tags)
 		if advice := adviceOn(d.From, subjectTypos); advice != "" && up.Kind == KindNATS {
-			c.note(key+".from", key, fmt.Sprintf("the subject %q is probably mistyped, and would match no message; %s", d.From, advice))
+			c.mistake(key+".from", fmt.Sprintf("the subject %q is probably mistyped, and would match no message; %s", d.From, advice))
 		}
 		if gateway.IsEnrolled(up.URL) && isForeignGroup(d.Group) {
 			c.note(key+".group", key, "the core lets an edge that has joined use only groups that begin with "+ownGroups+"; rename the group, or leave the key out")
@@ -63,8 +67,17 @@ func (c *Config) warnOfTags(key, tags string) {
 	for tag := range strings.SplitSeq(tags, "||") {
 		tag = strings.TrimSpace(tag)
 		if advice := adviceOn(tag, tagTypos); advice != "" {
-			c.note(key, key, fmt.Sprintf("the tag %q is compared literally, and messages with other tags are skipped; %s", tag, advice))
+			c.mistake(key, fmt.Sprintf("the tag %q is compared literally, and messages with other tags are skipped; %s", tag, advice))
 			return
+		}
+	}
+}
+
+// warnOfTopicMap reports the filters of the MQTT input that are written in another system's syntax.
+func (c *Config) warnOfTopicMap() {
+	for i, mapping := range c.Sidecar.Doors.MQTT.Routes {
+		if advice := adviceOn(mapping.Filter, mqttFilterTypos); advice != "" {
+			c.mistake(fmt.Sprintf("sidecar.inputs.mqtt.topic_map[%d].filter", i), fmt.Sprintf("%q is compared literally; %s", mapping.Filter, advice))
 		}
 	}
 }
