@@ -17,7 +17,7 @@ type Config struct {
 	Access Access `koanf:"access" reload:"live"`
 	// Metrics, probes, status and the console of all roles, over HTTP. See docs/operate.md#monitor.
 	Admin Admin `koanf:"admin"`
-	// One port through which sidecars reach the whole cluster. See docs/fleet.md#connect-through-one-port.
+	// One port through which sidecars reach the whole cluster. See docs/reference/fleet.md#connect-through-one-port.
 	Gateway Gateway `koanf:"gateway"`
 	// The port for RocketMQ 5's gRPC clients. See docs/grpc.md.
 	GRPC GRPC `koanf:"grpc"`
@@ -292,7 +292,7 @@ type Sidecar struct {
 	Lanes []Lane `koanf:"routes" default:"[{topics: ['*'], upstream: core}]" reload:"live" overlay:"true" explicit:"write out which topics go to which upstream"`
 	// Messages that an upstream rejects permanently. See docs/guarantees.md#dead-letters.
 	DeadLetters DeadLetters `koanf:"dead_letters" reload:"live"`
-	// Subscriptions that copy upstream messages into local topics, under names that you choose. See docs/forward.md#receive-from-the-core.
+	// Subscriptions that copy upstream messages into local topics, under names that you choose. See docs/reference/forwarding.md#downlinks.
 	Downlinks map[string]Downlink `koanf:"downlinks" reload:"live" overlay:"true"`
 
 	// Acknowledgement level, backlog limits and priority for sets of topics. See docs/forward.md#limit-the-backlog.

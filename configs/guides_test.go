@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// TestYAMLOfTheGuidesIsValid loads each YAML block of the guides, and of the reference pages with recipes, as a configuration file.
+// TestYAMLOfTheGuidesIsValid loads each YAML block of the guides and the reference as a configuration file.
 func TestYAMLOfTheGuidesIsValid(t *testing.T) {
 	guides, err := filepath.Glob("../docs/*.md")
 	must(t, err)
-	for _, page := range []string{"destinations.md", "fleet.md", "inputs.md", "streams.md"} {
-		guides = append(guides, "../docs/reference/"+page)
-	}
+	reference, err := filepath.Glob("../docs/reference/*.md")
+	must(t, err)
+	guides = append(guides, reference...)
 	yamlBlock, blocks := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$"), 0
 	for _, guide := range guides {
 		text, err := os.ReadFile(guide)

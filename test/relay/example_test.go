@@ -27,7 +27,7 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 var members = []string{"a", "b", "c"}
 
-// A fleet is a secured core of three hosts with the example's relay, and one edge. Each host has a loopback address.
+// A fleet is a secured core of three hosts with the example's connector, and one edge. Each host has a loopback address.
 type fleet struct {
 	t      *testing.T
 	dir    string
@@ -74,18 +74,18 @@ func startFleet(t *testing.T, kafka, nats string) *fleet {
 	example, err := os.ReadFile("../../configs/examples/core-to-kafka.yaml")
 	fixture.Must(t, err)
 	local := strings.NewReplacer("kafka://10.0.0.31:9092", kafka, "nats://10.0.0.31:4222", nats, "10.0.0.", f.subnet, "/etc/sluice", f.dir, "# out:", "jet:", ":9884", ":0")
-	fixture.WriteFile(t, filepath.Join(f.dir, "relay.yaml"), local.Replace(string(example))+`    - {topics: ["*"], upstream: jet}`)
-	fixture.WriteFile(t, filepath.Join(f.dir, "relay.secret"), "the-password-of-the-relay")
+	fixture.WriteFile(t, filepath.Join(f.dir, "connector.yaml"), local.Replace(string(example))+`    - {topics: ["*"], upstream: jet}`)
+	fixture.WriteFile(t, filepath.Join(f.dir, "connector.secret"), "the-password-of-the-connector")
 
 	f.await("", "init -c core.yaml --members a=%s21,b=%[1]s22,c=%[1]s23 --address %[1]s21:9443,%[1]s22:9443,%[1]s23:9443", f.subnet)
 	for _, host := range members {
 		f.start(host, "core")
 	}
 	f.await("3 in sync", "cluster list --data a/core")
-	f.await("", "user create relay --consume * --password-file relay.secret --with-namesrv --data a/core")
-	f.await("", "acl grant relay Cluster:* --actions list --with-namesrv --data a/core")
+	f.await("", "user create connector --consume * --password-file connector.secret --with-namesrv --data a/core")
+	f.await("", "acl grant connector Cluster:* --actions list --with-namesrv --data a/core")
 	for _, host := range members {
-		f.start(host, "relay")
+		f.start(host, "connector")
 	}
 	f.await("", "join %s -c edge.yaml --data edge", f.await("", "edge token -c core.yaml --id plant-7"))
 	harness.Spawn(t, "edge", f.command("run -c edge.yaml --set sidecar.doors.rocketmq.listen= --set sidecar.doors.http.listen=%s", f.input))
@@ -93,9 +93,9 @@ func startFleet(t *testing.T, kafka, nats string) *fleet {
 	return f
 }
 
-// lead makes a host the master of the core and of the relay, with all others in sync.
+// lead makes a host the master of the core and of the connector, with all others in sync.
 func (f *fleet) lead(master string) {
-	for _, role := range []string{"core", "relay"} {
+	for _, role := range []string{"core", "connector"} {
 		f.await("master", "replica promote --yes --data %s/%s", master, role)
 		for _, host := range members {
 			if host != master {
@@ -163,7 +163,7 @@ func TestExampleSurvivesLostHosts(t *testing.T) {
 		f.send("old")
 		fixture.Eventually(t, func() error {
 			if len(kafka.Records("old")) == before {
-				return errors.New("the relay has not begun")
+				return errors.New("the connector has not begun")
 			}
 			return nil
 		})
@@ -175,11 +175,11 @@ func TestExampleSurvivesLostHosts(t *testing.T) {
 		f.send("new-" + host)
 		fixture.Eventually(t, delivered)
 		f.start(host, "core")
-		f.start(host, "relay")
+		f.start(host, "connector")
 	}
 	f.lead("a") // its disk was replaced
 	f.send("old")
 	fixture.Eventually(t, delivered)
-	f.await("Status   ok", "status --data a/relay")
+	f.await("Status   ok", "status --data a/connector")
 	fixture.Must(t, delivered())
 }
