@@ -111,10 +111,10 @@ func (r *edgeRole) denyGroup(group string) string {
 func (r *edgeRole) updateCommand(send, receive []string) string {
 	command := "sluice edge update " + r.edge
 	if len(send) > 0 {
-		command += enroll.TopicsFlag("topics", r.edge, withTopics(r.send, send))
+		command += enroll.TopicsFlag("send", r.edge, withTopics(r.send, send))
 	}
 	if len(receive) > 0 {
-		command += enroll.TopicsFlag("receive", r.edge, withTopics(r.receive, receive))
+		command += enroll.TopicsFlag("consume", r.edge, withTopics(r.receive, receive))
 	}
 	return command
 }

@@ -20,6 +20,8 @@
 //
 // Durations accept days of 24 hours, as in `7d` or `1d12h`. `--from`, `--to`, `--since` and `--until` all take the same positions and times.
 //
+// `--send` and `--consume` name the rights of users and of edges. `edge token` and `edge update` also accept them as `--topics` and `--receive`.
+//
 // # Confirmation
 //
 // Commands with `--yes` ask before they destroy anything if stdin is a terminal. Without a terminal they proceed, except

@@ -26,7 +26,7 @@ Run this on a core host, with the core's configuration; the core need not be run
 
 A topic may end with *, and {edge} in it stands for the edge's id. A token with --id replaces an edge that has that id;
 the command warns if that edge is connected. 'sluice edge update' changes the topics after the join.`,
-		Example: "  sluice edge token -c core.yaml --id plant-7\n  sluice edge token -c core.yaml --uses 500 --expires 720h --topics 'readings,logs-*'",
+		Example: "  sluice edge token -c core.yaml --id plant-7\n  sluice edge token -c core.yaml --uses 500 --expires 720h --send 'readings,logs-*'",
 		Args:    cobra.NoArgs,
 	}
 	loader, asJSON := addConfigFlags(cmd, s), addJSONFlag(cmd)
@@ -35,8 +35,9 @@ the command warns if that edge is connected. 'sluice edge update' changes the to
 	cmd.Flags().StringVar(&claims.Edge, "id", "", "the `ID` that the edge gets; default: any that is free")
 	cmd.Flags().IntVar(&claims.Uses, "uses", 1, "how many hosts may join with it")
 	durationVar(cmd, &lifetime, "expires", 24*time.Hour, "how long hosts may join with it")
-	cmd.Flags().StringSliceVar(&claims.Send, "topics", []string{"*"}, "the `TOPICS` that the edges may send to")
-	cmd.Flags().StringSliceVar(&claims.Receive, "receive", []string{enroll.CommandTopic, enroll.CommandsOf + "{edge}"}, "the `TOPICS` that their downlinks may read")
+	cmd.Flags().StringSliceVar(&claims.Send, "send", []string{"*"}, "the `TOPICS` that the edges may send to")
+	cmd.Flags().StringSliceVar(&claims.Receive, "consume", []string{enroll.CommandTopic, enroll.CommandsOf + "{edge}"}, "the `TOPICS` that their downlinks may consume")
+	addRightsAliases(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case claims.Uses < 1 || lifetime <= 0:
@@ -44,7 +45,7 @@ the command warns if that edge is connected. 'sluice edge update' changes the to
 		case cmd.Flags().Changed("id") && claims.Edge == "":
 			return usagef("--id is empty")
 		case len(claims.Send) == 0:
-			return usagef("--topics is empty")
+			return usagef("--send is empty")
 		}
 		c, authority, err := loadAuthority(loader())
 		if err != nil {
@@ -62,9 +63,9 @@ the command warns if that edge is connected. 'sluice edge update' changes the to
 		if err != nil || !sameFile(core.File, loader().File) { // a running process knows its own addresses best
 			core = node.ContactOf(c)
 		}
-		if warnOfToken(cmd, core, &claims) != nil && cmd.Flags().Changed("receive") {
-			cmd.PrintErrln("warning: cannot ask the core whether other edges may send to the topics of --receive. If those have commands, " +
-				"see 'sluice edge list --rights', and exclude them with: sluice edge update ID --topics '*,!TOPIC'")
+		if warnOfToken(cmd, core, &claims) != nil && cmd.Flags().Changed("consume") {
+			cmd.PrintErrln("warning: cannot ask the core whether other edges may send to the topics of --consume. If those have commands, " +
+				"see 'sluice edge list --rights', and exclude them with: sluice edge update ID --send '*,!TOPIC'")
 		}
 		return printOutcome(cmd, *asJSON, struct {
 			Token   string    `json:"token"`

@@ -24,18 +24,19 @@ func newEdgeUpdate(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update ID|PATTERN...",
 		Short: "Change the topics or the rate of edges that have joined",
-		Long: `Change what edges may send and receive, and how fast they may send. It applies at once, with no join or restart.
+		Long: `Change what edges may send and consume, and how fast they may send. It applies at once, with no join or restart.
 In a PATTERN, * matches any characters. What has no flag stays as it is; 'sluice edge list --rights' shows it.
 
 A list of topics replaces the edge's list. A topic may end with *, {edge} in it stands for the edge's id, and ! before it
 excludes it. Messages that an edge may not send, or not yet, wait in its spool.`,
-		Example: "  sluice edge update plant-7 --topics 'readings,logs-*' -c core.yaml\n  sluice edge update 'shop-*' --receive 'commands,prices-{edge}' --rate 64KiB -c core.yaml",
+		Example: "  sluice edge update plant-7 --send 'readings,logs-*' -c core.yaml\n  sluice edge update 'shop-*' --consume 'commands,prices-{edge}' --rate 64KiB -c core.yaml",
 		Args:    cobra.MinimumNArgs(1),
 	}
 	r, asJSON := addReachFlags(cmd, s), addJSONFlag(cmd)
 	var u enroll.Update
-	cmd.Flags().StringSliceVar(&u.Send, "topics", nil, "the `TOPICS` that the edges may send to; '' for none")
-	cmd.Flags().StringSliceVar(&u.Receive, "receive", nil, "the `TOPICS` that their downlinks may read; '' for none")
+	cmd.Flags().StringSliceVar(&u.Send, "send", nil, "the `TOPICS` that the edges may send to; '' for none")
+	cmd.Flags().StringSliceVar(&u.Receive, "consume", nil, "the `TOPICS` that their downlinks may consume; '' for none")
+	addRightsAliases(cmd)
 	cmd.Flags().Func("rate", "the `BYTES` per second that each edge may send, such as 64KiB; 0 removes the limit", func(text string) error {
 		size, err := configs.ParseSize(strings.TrimSuffix(text, "/s"))
 		u.Rate = new(int64(size))
@@ -43,7 +44,7 @@ excludes it. Messages that an edge may not send, or not yet, wait in its spool.`
 	})
 	cmd.RunE = func(cmd *cobra.Command, patterns []string) error {
 		if u.Send == nil && u.Receive == nil && u.Rate == nil {
-			return usagef("give --topics, --receive or --rate")
+			return usagef("give --send, --consume or --rate")
 		}
 		u.Edges = patterns
 		if err := u.Check(); err != nil {
@@ -64,6 +65,12 @@ excludes it. Messages that an edge may not send, or not yet, wait in its spool.`
 		})
 	}
 	return cmd
+}
+
+// addRightsAliases accepts the names that an edge's rights have in JSON as flags too.
+func addRightsAliases(cmd *cobra.Command) {
+	addFlagAlias(cmd, "send", "topics")
+	addFlagAlias(cmd, "consume", "receive")
 }
 
 // edgeRights is the outcome of 'edge update' for one edge.
@@ -104,7 +111,7 @@ func printListedRights(w io.Writer, listed []fleet.Assessment) error {
 }
 
 func printRights(w io.Writer, edges []edgeRights) error {
-	rows := [][]any{{"EDGE", "TOPICS", "RECEIVE", "RATE"}}
+	rows := [][]any{{"EDGE", "SEND", "CONSUME", "RATE"}}
 	for _, e := range edges {
 		send, rate := cmp.Or(strings.Join(e.Send, ","), "-"), "unlimited"
 		if e.SendUnknown {

@@ -20,10 +20,17 @@ func TestEdgeUpdateChangesOnlyWhatItNames(t *testing.T) {
 		t.Helper()
 		call(t, nil, slices.Concat([]string{"edge"}, args, []string{"-c", core})...).want(t, code, text)
 	}
-	edge(exitOK, "sluice edge update shop-1 --topics '*,!sales'", "token", "--receive", "sales")
-	edge(exitOK, "logs-shop-2", "update", "shop-*", "--topics", "sales,logs-{edge}", "--rate", "64KiB")
+	edge(exitOK, "sluice edge update shop-1 --send '*,!sales'", "token", "--receive", "sales")
+	edge(exitOK, "logs-shop-2", "update", "shop-1", "--edge", "shop-2", "--topics", "sales", "--send", "logs-{edge}", "--rate", "64KiB")
+	edge(exitOK, "a,b", "update", "--edges", "*-2", "--consume", "a", "--receive", "b")
 	edge(exitOK, "unlimited", "update", "shop-2", "--receive", "", "--rate", "0")
 	edge(exitFailure, `matches "plant-*"`, "update", "plant-*", "--rate", "1MB")
+	for _, command := range []string{"status", "logs", "list", "forget", "revoke"} {
+		edge(exitFailure, "nosuch", command, "nosuch")
+		edge(exitFailure, "nosuch", command, "--edge", "nosuch")
+	}
+	edge(exitUsage, "received 2", "status", "shop-1", "--edge", "shop-2")
+	edge(exitUsage, "--id is empty", "token", "--edge", "")
 	edge(exitUsage, "", "update", "office")
 	edge(exitUsage, "not a size", "update", "office", "--rate", "-1")
 	edge(exitUsage, "no topic", "update", "office", "--topics", "a*b")

@@ -33,7 +33,7 @@ func newUpstreamList() *cobra.Command {
 		Example: "  sluice upstream list\n  sluice upstream list --json",
 		Args:    cobra.NoArgs,
 	}
-	ctl, asJSON := addControlFlags(cmd), cmd.Flags().Bool("json", false, "print JSON, with all lanes")
+	ctl, asJSON := addControlFlags(cmd), cmd.Flags().Bool("json", false, "print JSON, with all routes")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var status lanes.Status
 		if err := ctl.call(cmd.Context(), http.MethodGet, "/v1/upstreams", nil, &status); err != nil {
@@ -73,11 +73,11 @@ func listUpstreams(out io.Writer, status lanes.Status) error {
 	fmt.Fprint(w, details.String())
 	for _, u := range status.Upstreams {
 		if u.TransferTo != "" {
-			fmt.Fprintf(w, "\n%s takes over from %s when that loses its lanes.\n", u.TransferTo, u.Name)
+			fmt.Fprintf(w, "\n%s takes over from %s when that loses its routes.\n", u.TransferTo, u.Name)
 		}
 	}
 	if len(status.Orphans) > 0 {
-		fmt.Fprintln(w, "\nKept, but forwarded by no lane; configure one, or use 'transfer' or 'discard --orphans':\nUPSTREAM\tTOPIC\tBACKLOG")
+		fmt.Fprintln(w, "\nKept, but forwarded by no route; configure one, or use 'transfer' or 'discard --orphans':\nUPSTREAM\tTOPIC\tBACKLOG")
 	}
 	for _, o := range status.Orphans {
 		fmt.Fprintf(w, "%s\t%s\t%d\n", o.Upstream, printable(o.Topic), o.Backlog)
@@ -154,7 +154,7 @@ func newUpstreamTransfer() *cobra.Command {
 		Use:   "transfer FROM TO",
 		Short: "Move an upstream's backlog and dead letters to another upstream",
 		Long: `Move the backlog and dead letters of FROM to TO, which need not be configured yet. TO continues at the position
-of FROM when a reload or restart removes the lanes (forwarding rules) of FROM. Renaming an upstream without changing
+of FROM when a reload or restart removes the routes of FROM. Renaming an upstream without changing
 its addresses needs no transfer.`,
 		Example: "  sluice upstream transfer old-core core",
 		Args:    cobra.ExactArgs(2),
@@ -169,7 +169,7 @@ its addresses needs no transfer.`,
 			}{upstreamOutcome{args[0], n}, args[1]})
 		} else if err == nil {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s takes over from %s (backlog now: %s)\n"+
-				"%[2]s keeps forwarding each topic that still has a lane to it, until a reload or restart removes that lane\n", args[1], args[0], messageCount(n))
+				"%[2]s keeps forwarding each topic that still has a route to it, until a reload or restart removes that route\n", args[1], args[0], messageCount(n))
 		}
 		return err
 	}

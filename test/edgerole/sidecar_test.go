@@ -189,10 +189,10 @@ func TestADeniedTopicWaitsAloneUntilTheEdgeJoinsAgain(t *testing.T) {
 				t.Errorf("the backlog is %d a second after message %d", r.Backlog, i)
 			}
 		}
-		if r := s.after(time.Minute); r.Status != status.Degraded || !strings.Contains(r.Reason, "sluice edge update a --topics 'orders,logs'") {
+		if r := s.after(time.Minute); r.Status != status.Degraded || !strings.Contains(r.Reason, "sluice edge update a --send 'orders,logs'") {
 			t.Errorf("%s: %q", r.Status, r.Problems)
 		}
-		wantText(t, c.listed("a").Problems[0].Fix, "sluice edge update a --topics 'orders,logs'")
+		wantText(t, c.listed("a").Problems[0].Fix, "sluice edge update a --send 'orders,logs'")
 		s.Stop()
 
 		s = c.startShop(identity("b"), dir)

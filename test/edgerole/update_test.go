@@ -43,7 +43,7 @@ func TestAnUpdateMendsWhatTheListShows(t *testing.T) {
 			}
 		}
 		want(2, 0)
-		wantText(t, fmt.Sprint(c.listed("a").Problems), "sluice edge update a --topics 'orders,logs-a' --receive 'commands,prices'")
+		wantText(t, fmt.Sprint(c.listed("a").Problems), "sluice edge update a --send 'orders,logs-a' --consume 'commands,prices'")
 		c.update(enroll.Update{Send: []string{"logs-{edge}", "commands-b"}}, "a*")
 		c.update(enroll.Update{Receive: []string{"prices"}}, "a")
 		want(0, 1)
@@ -90,9 +90,9 @@ func TestAReceiverStopsNoSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCore(t)
 		before := c.edge(identity("before"))
-		wantText(t, c.update(enroll.Update{Preview: true, Send: []string{"*"}, Receive: []string{"sales"}}, "office"), "sluice edge update before --topics '*,!sales'")
+		wantText(t, c.update(enroll.Update{Preview: true, Send: []string{"*"}, Receive: []string{"sales"}}, "office"), "sluice edge update before --send '*,!sales'")
 		office := c.edge(receiver("office", "sales"))
-		wantText(t, c.update(enroll.Update{Preview: true, Send: []string{"*"}}, "after"), "sluice edge update after --topics '*,!sales'")
+		wantText(t, c.update(enroll.Update{Preview: true, Send: []string{"*"}}, "after"), "sluice edge update after --send '*,!sales'")
 		after := c.edge(identity("after"))
 		before.wantSends(protocol.Success, "sales")
 		after.must(send(protocol.SendMessageV2, "sales", "tagged", message.PropertyTags, "after"))
@@ -131,7 +131,7 @@ func TestWhatANewIdMeansForOtherEdges(t *testing.T) {
 		shop.must(request(protocol.ReportEdge, names{edge: "shop", topic: "orders"}))
 		shared := func() *protocol.Command { return pull("sluice-shop-7-prices", "commands", "*") }
 		shop.must(shared())
-		wantText(t, c.update(enroll.Update{Preview: true, Receive: []string{"commands-{edge}"}}, "shop-7"), "sluice edge update shop --receive 'commands*,commands-shop-7'")
+		wantText(t, c.update(enroll.Update{Preview: true, Receive: []string{"commands-{edge}"}}, "shop-7"), "sluice edge update shop --consume 'commands*,commands-shop-7'")
 		seven := c.edge(identity("shop-7"))
 		shop.must(shared())
 		shop.want(protocol.NoPermission, pull("sluice-shop-7-in", "commands", "*"))
@@ -159,7 +159,7 @@ func TestAWildcardSendsNoCommandInATopicOfOtherEdges(t *testing.T) {
 			if r := s.after(100 * time.Second); r.Backlog != 1 || c.listed("a").Messages != 2 {
 				t.Errorf("the backlog is %d, with %q", r.Backlog, r.Problems)
 			}
-			wantText(t, fmt.Sprint(c.listed("a").Problems), "command other edges, run: sluice edge update a --topics '*,valves'")
+			wantText(t, fmt.Sprint(c.listed("a").Problems), "command other edges, run: sluice edge update a --send '*,valves'")
 			c.update(enroll.Update{Send: []string{"*", "valves"}}, "a")
 			if r := s.after(100 * time.Second); r.Backlog != 0 || c.listed("a").Messages != 3 {
 				t.Errorf("with the right, the backlog is %d, with %q", r.Backlog, r.Problems)
