@@ -55,7 +55,7 @@ export CGO_ENABLED := 0
 unoptimized = '-gcflags=$(1)=$(GCFLAGS) -N -l'
 
 # No result comes from a cache. `make vet` runs all of vet's checks. Tests often wait, so more packages run than there are cores.
-JOBS ?= $(shell echo $$((2 * $$(nproc))))
+JOBS ?= $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN))))
 TESTFLAGS ?=
 TEST = $(GO) test -count=1 -vet=off -p $(JOBS) $(TESTFLAGS)
 # Tests in one process simulate their power cuts, so they can keep their files in memory, if /dev/shm is large enough and
@@ -249,6 +249,7 @@ cross:
 	@test $$(wc -c < bin/sluice-linux-amd64) -le $(LIMIT) || { echo "the amd64 binary is larger than $(LIMIT) bytes"; exit 1; }
 
 # Builds and vets the SDK for other systems. Files are named one by one to leave out the tests, which start Linux servers.
+# Then it builds the binary for macOS, which shares the SDK's compiled packages.
 cross-client: GOFLAGS += $(call unoptimized,all)
 cross-client:
 	@set -e; for target in $(CLIENT_TARGETS); do \
@@ -257,6 +258,7 @@ cross-client:
 		$(GO) list -f '{{range .GoFiles}} {{$$.Dir}}/{{.}}{{end}}' ./client/... ./sockets | xargs -L1 $(GO) vet; \
 		echo "client: $$target"; \
 	done
+	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/sluice
 
 bench:
 	$(GO) test -tags $(BUILD_TAGS),system -run '^$$' -bench . -benchmem ./...

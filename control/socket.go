@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"time"
 )
@@ -24,7 +25,7 @@ type Socket struct {
 	path     string // empty for an abstract socket
 }
 
-// Listen binds a socket that only its owner and root can use, at a path of any length. It
+// Listen binds a socket that only its owner and root can use, on Linux at a path of any length. It
 // replaces one that a crash has left, but none that is served. On a file system without sockets, such
 // as exFAT, it binds an abstract socket that stands for the path.
 func Listen(path string) (*Socket, error) {
@@ -49,7 +50,13 @@ func Listen(path string) (*Socket, error) {
 		return nil, fmt.Errorf("listen on %s: %w", path, err)
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false) // by then its address may lead elsewhere
-	return &Socket{l, path}, nil
+	socket := &Socket{l, path}
+	if runtime.GOOS != "linux" { // see makePrivate
+		if err := os.Chmod(path, 0o600); err != nil {
+			return nil, errors.Join(err, socket.Close())
+		}
+	}
+	return socket, nil
 }
 
 // isLeftover reports whether a file is a socket, or the empty file that a failed bind leaves on some FUSE file systems.
@@ -58,7 +65,11 @@ func isLeftover(info fs.FileInfo) bool {
 }
 
 // makePrivate sets the mode that the file will be made with: after the bind it would be too late.
+// Only Linux allows that. Elsewhere the umask applies until Listen has changed the mode.
 func makePrivate(_, _ string, c syscall.RawConn) error {
+	if runtime.GOOS != "linux" {
+		return nil
+	}
 	var refused error
 	err := c.Control(func(fd uintptr) { refused = syscall.Fchmod(int(fd), 0o600) })
 	return errors.Join(err, refused)
@@ -93,7 +104,7 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 	conn, err := addressed(path, func(address string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", address)
 	})
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) && runtime.GOOS == "linux" {
 		return dialAbstract(ctx, path)
 	}
 	return conn, err
@@ -103,6 +114,12 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 // its directory.
 func addressed[T any](path string, f func(address string) (T, error)) (none T, err error) {
 	if len(path) <= maxAddress && filepath.IsAbs(path) { // "@data/…" would be an abstract socket, open to all
+		return f(path)
+	}
+	if runtime.GOOS != "linux" { // without /proc, the path has to fit
+		if !filepath.IsAbs(path) {
+			path = "./" + path
+		}
 		return f(path)
 	}
 	dir, err := os.Open(filepath.Dir(path))
