@@ -119,6 +119,7 @@ func New(o Options) *Door {
 	if o.Console != nil {
 		d.mux.Handle("/console/", o.Console)
 	}
+	httpguard.RejectUnknown(&d.mux, rightForm)
 	return d
 }
 
@@ -168,7 +169,7 @@ func (d *Door) figures() ingest.Figures {
 func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 	d.partAtStop(w)
 	d.mux.ServeHTTP(w, r)
-	if r.Pattern == "" {
+	if r.Pattern == httpguard.UnknownPattern {
 		d.record(r, invalid("nothing serves %.16s on this path; use POST /v1/topics/TOPIC/messages, or a path below /v1/topics/TOPIC/relay/", r.Method))
 	}
 }

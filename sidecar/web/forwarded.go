@@ -31,8 +31,7 @@ func sourceOf(r *http.Request) (ingest.Source, error) {
 func (d *Door) openCursor(w http.ResponseWriter, r *http.Request, c ingest.Client, _ string) error {
 	if !fromSidecar(r) {
 		w.Header().Set("Allow", http.MethodPost)
-		http.Error(w, http.StatusText(http.StatusMethodNotAllowed), http.StatusMethodNotAllowed)
-		return nil
+		return withStatus(http.StatusMethodNotAllowed, "OPTIONS is only for a sidecar that forwards; "+basicForms)
 	}
 	source, err := sourceOf(r)
 	if err != nil {

@@ -64,6 +64,8 @@ func (l *lines) read(line []byte) error {
 		return errors.New("more than one JSON value")
 	case l.plain && l.encoded:
 		return errors.New("both body and body_base64 are given")
+	case !l.plain && !l.encoded && slices.Contains(l.seen, "body"):
+		return errors.New("body is null; for an empty message, give an empty string")
 	case !l.plain && !l.encoded:
 		return errors.New("there is neither body nor body_base64")
 	}
@@ -137,16 +139,17 @@ func (l *lines) readKeys(s *scanner) error {
 	return readKey()
 }
 
-// readBody takes the content of a string, and any other value as it is written.
+// readBody takes the content of a string, and any other value as it is written. As in every field, null means absent.
 func (l *lines) readBody(s *scanner) (err error) {
-	switch l.plain = true; {
+	switch {
 	case s.next() == '"':
 		l.message.Body, err = s.text()
 	case s.skip("null"):
-		l.message.Body = nil
+		return nil
 	default:
 		l.message.Body, err = s.raw()
 	}
+	l.plain = true
 	return err
 }
 

@@ -37,6 +37,12 @@ func FuzzLine(f *testing.F) {
 			want = strings.TrimSpace(value)
 		}
 		got, err := parseLines([]byte(`{ "body" :` + value + `, "tag":"t"}`))
+		if strings.TrimSpace(value) == "null" {
+			if err == nil {
+				t.Fatalf("null gives %v", got)
+			}
+			return
+		}
 		if err != nil || string(got[0].Body) != want || got[0].Tag != "t" {
 			t.Fatalf("%s gives %v (%v), want %q", value, got, err, want)
 		}

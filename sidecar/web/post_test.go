@@ -116,6 +116,9 @@ func TestBodiesAreDecodedAndSplit(t *testing.T) {
 
 		"lines":          {sample{"split=lines", asBatch, "{\"body\":1}\r\n\n  at main \n\xff"}, []string{`{"body":1}`, "  at main ", "\xff"}},
 		"no lines":       {sample{"split=lines", "", ""}, nil},
+		"only CR":        {sample{"split=lines", "", "a\r\ré\r"}, two},
+		"CR in a line":   {sample{"split=lines", "", "1%\r2%\n"}, []string{"1%\r2%"}},
+		"unused body":    {sample{"", asBatch, `{"body_base64":"YQ==","body":null}`}, []string{"a"}},
 		"array":          {sample{"split=json", "", "[\n {\"a\": [\"]\"]},\n \"x\\n\", 1.50,null,[2]]\n"}, []string{`{"a": ["]"]}`, "x\n", "1.50", "null", "[2]"}},
 		"empty array":    {sample{"split=json", "", "[]"}, nil},
 		"one object":     {sample{"", "X-Sluice-Split: json", `{"a":1}`}, []string{`{"a":1}`}},
@@ -165,6 +168,7 @@ func TestBadRequestsStoreNothingAndNameTheCause(t *testing.T) {
 		"two tags":          {sample{"tag=a&tag=b", "", "x"}, 400, "only key can be repeated"},
 		"two tag headers":   {sample{"", "X-Sluice-Tag: a\nX-Sluice-Tag: b", "x"}, 400, "only key"},
 		"two properties":    {sample{"property.a=1&property.a=2", "", "x"}, 400, "property.a"},
+		"null body":         {sample{"", asBatch, twoLines + `{"body": null}`}, 400, "line 3: body is null"},
 		"two bodies":        {sample{"", asBatch, `{"body":1,"Body":2}`}, 400, "body is given twice"},
 		"property twice":    {sample{"", asBatch, `{"body":1,"properties":{"a":"1","b":"2","a":"3"}}`}, 400, "given twice"},
 		"shipper's lines":   {sample{"", asBatch, `{"date":1}`}, 400, "split=lines"},

@@ -11,10 +11,15 @@ type splitter func(text []byte, final bool, record func([]byte) error) error
 // splitters are the values of the parameter "split".
 var splitters = map[string]splitter{"lines": splitLines, "json": splitJSON}
 
-// splitLines yields every line that is not empty, without its LF or CRLF.
+// splitLines yields every line that is not empty, without its LF or CRLF. In a text without any LF, CR ends a line.
 func splitLines(text []byte, _ bool, record func([]byte) error) error {
-	for line := range bytes.Lines(text) {
-		if line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r")); len(line) == 0 {
+	end := []byte("\n")
+	if !bytes.Contains(text, end) {
+		end = []byte("\r")
+	}
+	for line := range bytes.SplitSeq(text, end) {
+		line = bytes.TrimSuffix(line, []byte("\r"))
+		if len(line) == 0 {
 			continue
 		}
 		if err := record(line); err != nil {

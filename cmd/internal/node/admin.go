@@ -84,6 +84,10 @@ func (n *Node) mountAdmin() {
 	n.admin.Handle("GET /v1/status", gate.Private(&n.routes))
 	n.admin.Handle("GET /metrics", gate.Private(&n.routes))
 	n.admin.Handle("GET /{$}", http.RedirectHandler("/console/", http.StatusFound))
+	httpguard.RejectUnknown(&n.admin, func(*http.Request) string {
+		return "the admin listener serves GET /healthz, /readyz, /v1/status, /metrics and /console/; " +
+			"send messages to a sidecar's HTTP input, with POST /v1/topics/TOPIC/messages"
+	})
 }
 
 func (n *Node) serveAdmin(w http.ResponseWriter, r *http.Request) {

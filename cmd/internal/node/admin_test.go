@@ -88,6 +88,8 @@ func TestAdminListenerServesEveryRole(t *testing.T) {
 				admin.expect(path, http.StatusOK)
 			}
 			admin.expect("/readyz?role=controller", http.StatusNotFound, "does not have the role")
+			admin.expect("/health", http.StatusNotFound, `"error":`, "GET /healthz")
+			admin.expect("/metrics/", http.StatusNotFound, "remove the slash")
 			admin.expect("/", http.StatusFound, "/console/")
 			var r monitor.Report
 			must(t, json.Unmarshal([]byte(admin.expect("/v1/status", http.StatusOK)), &r))
