@@ -8,10 +8,12 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/control"
@@ -66,7 +68,23 @@ func (f *controlFlags) call(ctx context.Context, method, path string, in, out an
 	if e, ok := errors.AsType[*control.Error](err); ok && e.Status == http.StatusBadRequest {
 		return usageError{err}
 	}
+	if isNotServed(err) && f.lacksSidecar(ctx) {
+		return errors.New("this command needs a sidecar, and the process has none; at a core, name an edge with --edge ID")
+	}
 	return err
+}
+
+// lacksSidecar reports whether a command for a sidecar or an edge has called a local process with only other roles.
+func (f *controlFlags) lacksSidecar(ctx context.Context) bool {
+	if !hasFlag(f.cmd, "edge") || edgeOf(f.cmd) != nil {
+		return false
+	}
+	if cmp.Or(f.cmd.GroupID, f.cmd.Parent().GroupID) != sidecarSection {
+		return false
+	}
+	var report monitor.Report
+	err := f.callLocal(ctx, http.MethodGet, "/v1/status", nil, &report)
+	return err == nil && !slices.Contains(report.Roles, configs.RoleSidecar)
 }
 
 func (f *controlFlags) callLocal(ctx context.Context, method, path string, in, out any) error {

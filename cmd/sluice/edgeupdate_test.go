@@ -29,6 +29,7 @@ func TestEdgeUpdateChangesOnlyWhatItNames(t *testing.T) {
 		edge(exitFailure, "nosuch", command, "nosuch")
 		edge(exitFailure, "nosuch", command, "--edge", "nosuch")
 	}
+	call(t, nil, "dlq", "list", "-c", core).want(t, exitFailure, "name an edge with --edge ID")
 	edge(exitUsage, "received 2", "status", "shop-1", "--edge", "shop-2")
 	edge(exitUsage, "--id is empty", "token", "--edge", "")
 	edge(exitUsage, "", "update", "office")

@@ -6,6 +6,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// sidecarSection is the heading of the commands that concern only a sidecar.
+const sidecarSection = "Sidecar:"
+
 // helpSections are the headings of the root help, each with its commands.
 var helpSections = []struct {
 	title    string
@@ -14,7 +17,7 @@ var helpSections = []struct {
 	{"Run and configure:", []string{"run", "init", "join", "status", "config", "reload", "demo"}},
 	{"Messages:", []string{"send", "consume", "query"}},
 	{"Cluster:", []string{"topic", "route", "group", "cluster", "edge", "authority", "user", "acl"}},
-	{"Sidecar:", []string{"upstream", "dlq", "gaps", "reconcile", "simulate"}},
+	{sidecarSection, []string{"upstream", "dlq", "gaps", "reconcile", "simulate"}},
 	{"Replication:", []string{"replica", "controller"}},
 	{"Tools:", []string{"spool", "bench", "completion", "version"}},
 }

@@ -50,10 +50,6 @@ func execute(ctx context.Context, args []string, s streams) int {
 	root := newRoot(s)
 	out := &checkedWriter{w: root.OutOrStdout()}
 	root.SetOut(out)
-	root.SetArgs(args)
-	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
-		eachCommand(root, addCompletions)
-	}
 	started := false
 	eachCommand(root, func(cmd *cobra.Command) {
 		run := cmd.RunE
@@ -67,12 +63,11 @@ func execute(ctx context.Context, args []string, s streams) int {
 				if err == nil || isUsage(err) {
 					return err
 				}
-				return usagef("%v; usage: %s", err, cmd.UseLine())
+				return explainArguments(cmd, args, err)
 			}
 		}
 	})
-	rejectUnknownHelp(root)
-	err := root.ExecuteContext(ctx)
+	err := dispatch(ctx, root, args)
 	if err == nil && root.OutOrStdout() == out { // run replaces it, because a lost banner is no failure of the service
 		err = out.err()
 	}
@@ -89,6 +84,21 @@ func execute(ctx context.Context, args []string, s streams) int {
 		return exitUnchecked
 	}
 	return exitFailure
+}
+
+// dispatch runs the command that args name, or completes them for a shell.
+func dispatch(ctx context.Context, root *cobra.Command, args []string) error {
+	root.SetArgs(args)
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		eachCommand(root, addCompletions)
+		return root.ExecuteContext(ctx)
+	}
+	rejectUnknownHelp(root)
+	if err := checkCommandName(root, args); err != nil {
+		return err
+	}
+	root.SetFlagErrorFunc(explainFlag)
+	return explainFailure(root.ExecuteContextC(ctx))
 }
 
 // eachCommand calls f for a command and all below it.
@@ -128,7 +138,9 @@ Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`
 	root.AddCommand(newRun(s), newReload(), newSend(s), newConsume(s), newTopic(s), newRoute(s), newQuery(s), newGaps(), newSpool(s), newSimulate(s), newConfig(s), newVersion())
 	root.AddCommand(newStatus(s), newDLQ(s), newReconcile(), newUpstream(s), newReplica(s), newController(s), newDemo(s), newBench())
 	root.AddCommand(newEdge(s), newGroup(s), newCluster(s), newUser(s), newACL(s))
-	root.AddCommand(newInit(s), newJoin(s), newAuthority(s), newCompletion())
+	join := newJoin(s)
+	acceptEdgeFlag(join)
+	root.AddCommand(newInit(s), join, newAuthority(s), newCompletion())
 	addEdgeFlags(root, s)
 	addVersionFlag(root)
 	arrangeHelp(root)
@@ -139,15 +151,12 @@ Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`
 // reason to print help and succeed.
 func group(use, short, example string) *cobra.Command {
 	return &cobra.Command{
-		Use: use, Short: short, Example: example, SuggestionsMinimumDistance: 2,
+		Use: use, Short: short, Example: example,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
 			}
-			if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-				return usagef("unknown command %q for %q; did you mean %q?", args[0], cmd.CommandPath(), near[0])
-			}
-			return usagef("unknown command %q for %q; see %s --help", args[0], cmd.CommandPath(), cmd.CommandPath())
+			return unknownCommand(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

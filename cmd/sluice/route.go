@@ -18,8 +18,10 @@ import (
 
 func newRoute(s streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "route TOPIC",
-		Short:   "Show which brokers have a topic's queues",
+		Use:   "route TOPIC",
+		Short: "Show which brokers have a topic's queues",
+		Long: `Show which brokers have a topic's queues. RocketMQ calls this the topic's route.
+For the routes of a sidecar, see 'sluice status' and 'sluice upstream list'.`,
 		Example: "  sluice route orders\n  sluice route orders -n 127.0.0.1:9800 --json",
 		Args:    topicArgument,
 	}
