@@ -203,7 +203,7 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 		for _, l := range vip {
 			_ = l.Close()
 		}
-		return fmt.Errorf("open the broker's door: %w", err)
+		return fmt.Errorf("open the broker's listener: %w", err)
 	}
 	c.address, err = advertised(o, c.server.Addr())
 	c.route = routeAddress(o.Advertise, c.address)

@@ -63,7 +63,7 @@ func (s *Sidecar) openDevices(o Options, sp *spool.Spool) error {
 		in := s.ingest.Door(input.name)
 		door, err := input.open(s, &o, sp, in)
 		if err != nil {
-			return fmt.Errorf("open the %s door: %w", input.title, err)
+			return fmt.Errorf("open the %s input: %w", input.title, err)
 		}
 		s.devices.open = append(s.devices.open, door)
 		in.Show(door.Figures)

@@ -33,10 +33,10 @@ type listeners struct{ rocket, http []net.Listener }
 // open leaves what it has opened to close, after an error too.
 func (l *listeners) open(o *Options) (err error) {
 	if l.rocket, err = listen(o.Sockets, o.RocketMQ.Listen, o.RocketMQ.Unix); err != nil {
-		return fmt.Errorf("open the RocketMQ door: %w", err)
+		return fmt.Errorf("open the RocketMQ input: %w", err)
 	}
 	if l.http, err = listen(o.Sockets, o.HTTP.Listen, o.HTTP.Unix); err != nil {
-		return fmt.Errorf("open the HTTP door: %w", err)
+		return fmt.Errorf("open the HTTP input: %w", err)
 	}
 	l.openVIP(o)
 	if r := o.Replication; r != nil && r.Relayed != nil && o.RocketMQ.Listen != "" {

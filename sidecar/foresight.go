@@ -36,7 +36,7 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 		if is, stays := next.LaneRule(l.Upstream, l.Topic); is.Filter != was.Filter && is.Filter != "" {
 			losses = append(losses, fmt.Sprintf("a new filter keeps messages of %s from upstream %s", l.Topic, l.Upstream))
 		} else if !stays && !slices.ContainsFunc(next.Lanes, replaces) {
-			losses = append(losses, fmt.Sprintf("no lane forwards %s to upstream %s, or all of it to another in its place", l.Topic, l.Upstream))
+			losses = append(losses, fmt.Sprintf("no route forwards %s to upstream %s, or all of it to another in its place", l.Topic, l.Upstream))
 		}
 	}
 	for _, r := range next.Lanes {
@@ -69,7 +69,7 @@ func (s *Sidecar) checkRights(ctx context.Context, next Settings, topics []strin
 			}
 			checks++
 			if err := features.Denial(ctx, name); err != nil {
-				return fmt.Errorf("upstream %s would deny the lane of %s: %w", upstream, topic, err)
+				return fmt.Errorf("upstream %s would deny the route of %s: %w", upstream, topic, err)
 			}
 		}
 	}

@@ -50,7 +50,7 @@ func (s *Sidecar) reconcile(r *http.Request) (any, error) {
 		}, cmp.Or(ask.Last, edge.MaxCompared)))
 	}
 	if len(answer.Queues) == 0 && ask.Upstream+ask.Topic != "" {
-		return nil, control.Errorf(http.StatusBadRequest, "no lane has that upstream and topic; 'sluice status' shows the lanes")
+		return nil, control.Errorf(http.StatusBadRequest, "no route has that upstream and topic; 'sluice status' shows the routes")
 	}
 	return answer, r.Context().Err()
 }

@@ -104,13 +104,13 @@ func (s Settings) fate(next Settings, upstream, topic string) string {
 	is, has := next.LaneRule(upstream, topic)
 	switch {
 	case had && !has:
-		return "lose their lane, and stay until they are transferred or discarded"
+		return "lose their route, and stay until they are transferred or discarded"
 	case !had && has:
-		return "get a lane and are forwarded"
+		return "get a route and are forwarded"
 	case is.Filter != was.Filter && is.Filter != "":
 		return "meet another filter: those that it does not want are never forwarded"
 	case !reflect.DeepEqual(was, is):
-		return "are forwarded by the changed lane"
+		return "are forwarded by the changed route"
 	case has && s.Upstreams[upstream].Sender != next.Upstreams[upstream].Sender:
 		return "are kept, and forwarded over a new connection"
 	}

@@ -182,7 +182,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels, Replication: o.Replication.ofEngine(),
 	}, sp)
 	if err != nil {
-		return nil, fmt.Errorf("open the RocketMQ door: %w", err)
+		return nil, fmt.Errorf("open the RocketMQ input: %w", err)
 	}
 	s.engine = engine
 	door.topics, door.address, door.ensure = engine.Topics(), engine.Advertised, queues.ensure(engine.Topics())

@@ -105,7 +105,7 @@ func (s *Standby) ListenHTTP() (serve func(context.Context) error, err error) {
 	var l listeners
 	if l.http, err = listen(s.o.Sockets, s.o.HTTP.Listen, s.o.HTTP.Unix); err != nil {
 		l.close()
-		return nil, fmt.Errorf("open the HTTP door: %w", err)
+		return nil, fmt.Errorf("open the HTTP input: %w", err)
 	}
 	return func(ctx context.Context) error {
 		if len(l.http) == 0 || ctx.Err() != nil { // accept nothing: clients of an inherited socket stay queued

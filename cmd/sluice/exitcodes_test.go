@@ -76,7 +76,7 @@ var undoneCommands = map[string]string{
 	"upstream drain nosuch": "nosuch", "upstream profile nosuch default": "nosuch", "upstream profile core nosuch": "nosuch",
 	"upstream transfer nosuch core": "nosuch", "upstream discard nosuch --yes": "nosuch", "upstream dismiss nosuch": "nosuch",
 	"upstream replay nosuch --since 1h": "nosuch", "upstream replay core --since 1h --topic nosuch": "nosuch",
-	"reconcile --upstream nosuch": "no lane", "reconcile --topic nosuch": "no lane", "simulate --rate nosuch=1/s:1B": "nosuch",
+	"reconcile --upstream nosuch": "no route", "reconcile --topic nosuch": "no route", "simulate --rate nosuch=1/s:1B": "nosuch",
 	"route nosuch": "nosuch", "topic describe nosuch": "nosuch", "topic update nosuch --perm r": "nosuch", "topic delete nosuch": "nosuch",
 	"topic delete orders --cluster nosuch": "nosuch", "topic create t --cluster nosuch": "nosuch", "topic create t --broker DOWN": "refused",
 	"query --topic nosuch --key k": "nosuch", "query --topic orders --key nosuch": "nosuch", "cluster list --cluster nosuch": "nosuch",

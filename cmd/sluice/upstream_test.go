@@ -38,7 +38,7 @@ func TestUpstreamCommands(t *testing.T) {
 	says("upstream discard next --yes", exitOK, "discarded 0 messages")
 	says("upstream discard next --yes", exitUsage, "no upstream") // the transfer is cancelled
 	says("upstream replay core", exitUsage, "--since")
-	says("upstream replay core --since 1h --topic other", exitUsage, "no lane")
+	says("upstream replay core --since 1h --topic other", exitUsage, "no route")
 	says("upstream replay core --since 1h --topic de*", exitOK, "4 messages will be sent to core again")
 	says("upstream drain core --timeout 1m", exitOK, "core is drained")
 	says("upstream dismiss core", exitOK, "possible loss of 0 messages")

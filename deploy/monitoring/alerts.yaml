@@ -74,7 +74,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Some topics have neither a lane nor a consumer. See 'sluice status'."
+          summary: "Some topics have neither a route nor a consumer. See 'sluice status'."
       - alert: SluiceDownlinkIsDown
         expr: sluice_downlink_state{state="online"} == 0
         for: 30m

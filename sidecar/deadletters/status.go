@@ -96,7 +96,7 @@ var (
 func (s Status) Problems() []health.Problem {
 	var found health.List
 	if s.Full {
-		found.Addf(deadLettersFull, "", "there is no room for more dead letters, so a lane waits")
+		found.Addf(deadLettersFull, "", "there is no room for more dead letters, so a route waits")
 	}
 	for _, u := range s.Upstreams {
 		if u.Refused > 0 && u.Held == 0 {

@@ -91,7 +91,7 @@ func (d *Door) admitPeer(r *rules, peer *sockets.Peer) *protocol.Error {
 		return nil
 	}
 	return d.deny(protocol.Errorf(protocol.NoPermission,
-		"user %d of this host is not among the users and groups of the %s door's socket", peer.User, d.name))
+		"user %d of this host is not among the users and groups of the %s input's socket", peer.User, d.name))
 }
 
 // admitUser holds a name against the door's own users. knows says whether the client has a password.
@@ -107,7 +107,7 @@ func (d *Door) admitUser(r *rules, name string, knows func(password string) bool
 		return nil
 	}
 	return d.deny(protocol.Errorf(protocol.NoPermission,
-		"the %s door wants credentials: it has no user %.64q, or the password is another", d.name, name))
+		"the %s input wants credentials: it has no user %.64q, or the password is another", d.name, name))
 }
 
 // WantsCredentials reports whether a client must have a name and a password.

@@ -37,7 +37,7 @@ var inputFailing = health.Kind{Code: "input-failing", Severity: health.Degraded,
 // Problems returns the problem that the input shows in its figures, if any, and the producers that it always rejects.
 func (s DoorStatus) Problems() (found []health.Problem) {
 	if s.Figures != nil && s.Figures.Problem != "" {
-		found = append(found, inputFailing.Problemf(s.Name, "the %s door: %s", s.Name, s.Figures.Problem))
+		found = append(found, inputFailing.Problemf(s.Name, "the %s input: %s", s.Name, s.Figures.Problem))
 	}
 	if s.producers != nil {
 		found = append(found, *s.producers...)

@@ -129,7 +129,7 @@ func (p *Path) Check(s Settings) error {
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		door := s[name]
 		if err := door.check(); err != nil {
-			return fmt.Errorf("door %s: %w", name, err)
+			return fmt.Errorf("input %s: %w", name, err)
 		}
 	}
 	return nil

@@ -88,7 +88,7 @@ func (s *Set) apply(to Settings, rollBack bool) {
 	defer s.operating.Unlock()
 	rules, err := to.compile()
 	if err != nil {
-		s.o.Logger.Error("cannot apply the settings; lanes keep the current ones", "err", err)
+		s.o.Logger.Error("cannot apply the settings; routes keep the current ones", "err", err)
 		return
 	}
 	s.mu.Lock()
@@ -276,7 +276,7 @@ func (s *Set) dropLanes(dropped []*lane, rollBack bool) {
 		}
 	}
 	for name, cursors := range undone {
-		s.o.Logger.Info("removing the cursors of a lane that was rolled back", "upstream", name, "queues", len(cursors))
+		s.o.Logger.Info("removing the cursors of a route that was rolled back", "upstream", name, "queues", len(cursors))
 		_ = s.removeOrphans(name, cursors) // the spool reports a failed save and retries it
 	}
 }

@@ -106,7 +106,7 @@ func (d *drain) poll(ctx context.Context) (done bool, err error) {
 	case outside.Total > 0 && (passed || !left.InTransit()):
 		return false, fmt.Errorf("%s is not drained: %w", d.name, outside.Err())
 	case passed && orphan != "":
-		return false, fmt.Errorf("no lane leads from %s to %s; configure it again, or use transfer or discard", orphan, d.name)
+		return false, fmt.Errorf("no route leads from %s to %s; configure it again, or use transfer or discard", orphan, d.name)
 	}
 	return passed, nil
 }

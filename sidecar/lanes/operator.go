@@ -81,7 +81,7 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 	for _, c := range cursors {
 		topic := c.Queue().Topic()
 		if s.leavesOut(to, c) {
-			return 0, fmt.Errorf("the lane from %s to %s has or had a filter and would leave messages out; transfer to a new name", topic, to)
+			return 0, fmt.Errorf("the route from %s to %s has or had a filter and would leave messages out; transfer to a new name", topic, to)
 		}
 		if messages += before(c); !plan.rules.join(from, topic) {
 			orphans.cursors = append(orphans.cursors, c)

@@ -104,7 +104,7 @@ func (s *Set) retire(ctx context.Context) time.Duration {
 		}
 		if r.how == discarded {
 			if _, err := s.giveUp(ctx, c); err != nil {
-				s.o.Logger.Warn("a removed lane stays as an orphan", "upstream", c.Name(), "err", err)
+				s.o.Logger.Warn("a removed route stays as an orphan", "upstream", c.Name(), "err", err)
 				continue
 			}
 		}

@@ -27,7 +27,7 @@ var (
 	routeBlocked = health.Kind{Code: "route-blocked", Severity: health.Degraded,
 		Fix: "Replay or drop the dead letters that 'sluice dlq list' shows."}
 	orphanedBacklog = health.Kind{Code: "orphaned-backlog", Severity: health.Degraded, Leftover: true,
-		Fix: "Restore the lane, or use 'sluice upstream transfer' or 'sluice upstream discard'."}
+		Fix: "Restore the route, or use 'sluice upstream transfer' or 'sluice upstream discard'."}
 	upstreamLoss = health.Kind{Code: "upstream-loss", Severity: health.Degraded,
 		Fix: "Send the messages again if you can. To accept the loss, run 'sluice status dismiss' with the upstream's name."}
 	reportRejected = health.Kind{Code: "edge-report-rejected", Severity: health.Degraded,
@@ -57,13 +57,13 @@ func (s Status) Problems() []health.Problem {
 	}
 	for _, l := range s.Lanes {
 		if _, bad := stateKinds[l.State]; bad && reported[l.Upstream] != l.State {
-			found = append(found, l.State.problem(l.Upstream+"/"+l.Topic, "the lane of "+l.Topic+" to "+l.Upstream, l.LastError))
+			found = append(found, l.State.problem(l.Upstream+"/"+l.Topic, "the route of "+l.Topic+" to "+l.Upstream, l.LastError))
 		}
 	}
 	for _, o := range s.Orphans {
 		if o.Backlog > 0 {
 			found.Addf(orphanedBacklog, o.Upstream+"/"+o.Topic,
-				"a backlog of %d in %s is kept for upstream %s, to which no lane leads any more", o.Backlog, o.Topic, o.Upstream)
+				"a backlog of %d in %s is kept for upstream %s, to which no route leads any more", o.Backlog, o.Topic, o.Upstream)
 		}
 	}
 	return found

@@ -44,11 +44,11 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 		}
 	}
 	if chosen == nil && len(preferred) > 0 {
-		return 0, fmt.Errorf("%w: no lane prefers %s; to send its failover traffic again, replay %s", ErrUnknown, name,
+		return 0, fmt.Errorf("%w: no route prefers %s; to send its failover traffic again, replay %s", ErrUnknown, name,
 			strings.Join(slices.Sorted(maps.Keys(preferred)), " and "))
 	}
 	if chosen == nil {
-		return 0, fmt.Errorf("%w: no lane leads from a topic %q to %s", ErrUnknown, cmp.Or(topics, "*"), name)
+		return 0, fmt.Errorf("%w: no route leads from a topic %q to %s", ErrUnknown, cmp.Or(topics, "*"), name)
 	}
 	resume, err := s.pause(chosen)
 	defer resume()

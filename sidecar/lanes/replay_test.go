@@ -56,7 +56,7 @@ func TestReplayOfAFailoverUpstreamNamesThePreferredOne(t *testing.T) {
 		s.start()
 		s.put("t", "", 1)
 		_, err := s.Replay("spare", "", time.Now())
-		want(t, "error", fmt.Sprint(err), "wrong name: no lane prefers spare; to send its failover traffic again, replay core")
+		want(t, "error", fmt.Sprint(err), "wrong name: no route prefers spare; to send its failover traffic again, replay core")
 	})
 }
 

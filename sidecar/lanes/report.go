@@ -231,7 +231,7 @@ func byUpstreamAndTopic(a, b LaneStatus) int {
 // new process will help. An upstream that is down or silent is no such case.
 func (s *Set) Progressing() error {
 	for f, since := range s.overdue(func(stallAfter time.Duration) time.Duration { return max(2*stallAfter, time.Minute) }) {
-		return fmt.Errorf("the lane of %s/%d to %s has been stuck for %s", f.queue.Topic(), f.queue.ID(), f.lane.upstream, time.Since(since).Round(time.Second))
+		return fmt.Errorf("the route of %s/%d to %s has been stuck for %s", f.queue.Topic(), f.queue.ID(), f.lane.upstream, time.Since(since).Round(time.Second))
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func (s *Set) ExpectReplies(topic, clientID string, properties []byte) error {
 func (r *route) expectReplies(clientID string) (transient bool, err error) {
 	for _, name := range []string{message.PropertyReplyToClient, message.PropertyCorrelationID} {
 		if r.Transform.Changes(name) {
-			return false, fmt.Errorf("its lane to upstream %s removes or replaces the property %s", r.Upstream, name)
+			return false, fmt.Errorf("its route to upstream %s removes or replaces the property %s", r.Upstream, name)
 		}
 	}
 	for _, sched := range r.schedulers {

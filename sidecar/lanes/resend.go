@@ -32,7 +32,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 	topic := letters[0].Topic
 	r, policy := s.plan.Load().route(name, topic), s.o.Policy(topic)
 	if r == nil {
-		return forward.Result{Err: fmt.Errorf("no lane leads from %s to %s; configure one, or use 'sluice upstream transfer'", topic, name)}
+		return forward.Result{Err: fmt.Errorf("no route leads from %s to %s; configure one, or use 'sluice upstream transfer'", topic, name)}
 	} else if r.err != nil {
 		return forward.Result{Err: r.err}
 	}

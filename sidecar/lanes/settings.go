@@ -100,12 +100,12 @@ func (s Settings) compile() (rules, error) {
 	for _, given := range s.Rules {
 		for _, name := range append([]string{given.Upstream}, given.Failover...) {
 			if _, ok := s.Upstreams[name]; !ok {
-				return nil, fmt.Errorf("lane %v: there is no upstream %q", given.Topics, name)
+				return nil, fmt.Errorf("route %v: there is no upstream %q", given.Topics, name)
 			}
 		}
 		r, err := given.compile()
 		if err != nil {
-			return nil, fmt.Errorf("lane %v: %w", given.Topics, err)
+			return nil, fmt.Errorf("route %v: %w", given.Topics, err)
 		}
 		all = append(all, r)
 	}

@@ -197,7 +197,7 @@ func (d *Door) stopSessions() {
 func (s Settings) Check() error {
 	for _, r := range s.Routes {
 		if err := r.Check(); err != nil {
-			return fmt.Errorf("route: %w", err)
+			return fmt.Errorf("topic_map: %w", err)
 		}
 	}
 	return nil

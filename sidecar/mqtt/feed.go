@@ -123,7 +123,7 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 	}
 	if err != nil || len(body) > d.o.MaxPacket || !validName(p.Name) {
 		d.drops.add(notDelivered, &p, "")
-		d.warn("message is over max_packet or gives no MQTT topic of its own route: not fed", "topic", f.Topic, "queue", m.QueueID, "offset", m.QueueOffset)
+		d.warn("message is over max_packet or gives no MQTT topic of its own mapping: not fed", "topic", f.Topic, "queue", m.QueueID, "offset", m.QueueOffset)
 		return
 	}
 	if p.retain {

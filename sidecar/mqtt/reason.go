@@ -53,7 +53,7 @@ var (
 	errTakenOver      = reason{codeTakenOver, "another connection uses the same client id"}
 	errKeepAlive      = reason{codeKeepAliveTimeout, "no packet within 1.5 times the keep-alive"}
 	errReceiveMaximum = reason{codeReceiveMaximum, "too many unacknowledged messages"}
-	errNoRoute        = reason{codeBadTopicName, "no route of the MQTT input matches the topic"}
+	errNoRoute        = reason{codeBadTopicName, "no mapping of the MQTT input matches the topic"}
 	errBadTopicName   = reason{codeBadTopicName, "the topic is empty, too long or too deep, or has a wildcard, control character or noncharacter"}
 	errRetainedFull   = reason{codeQuotaExceeded, "retained messages are at max_retained"}
 

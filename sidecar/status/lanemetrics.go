@@ -14,15 +14,15 @@ var laneGauges = []struct {
 	byState    bool
 	value      func(*Lane) float64
 }{
-	{"sluice_lane_backlog_bytes", "Bytes of the lane's backlog.", false,
+	{"sluice_lane_backlog_bytes", "Bytes of the route's backlog.", false,
 		func(l *Lane) float64 { return float64(l.BacklogBytes) }},
 	{"sluice_lane_backlog_messages", "Messages stored and not yet acknowledged by the upstream.", false,
 		func(l *Lane) float64 { return float64(l.Backlog) }},
-	{"sluice_lane_drain_seconds", "Estimated time until the lane has caught up; +Inf while it does not.", false,
+	{"sluice_lane_drain_seconds", "Estimated time until the route has caught up; +Inf while it does not.", false,
 		func(l *Lane) float64 { return secondsOrNever(l.Drain) }},
 	{"sluice_lane_oldest_age_seconds", "Age of the oldest message in the backlog.", false,
 		func(l *Lane) float64 { return l.OldestAge.Seconds() }},
-	{"sluice_lane_state", "1 for the lane's current state; other states have no series.", true,
+	{"sluice_lane_state", "1 for the route's current state; other states have no series.", true,
 		func(*Lane) float64 { return 1 }},
 }
 
@@ -42,7 +42,7 @@ func writeLaneMetrics(w io.Writer, r *Report) error {
 		}
 	}
 	for _, o := range r.Orphans {
-		out.begin("sluice_orphaned_messages", "Messages kept for an upstream that no longer has a lane.")
+		out.begin("sluice_orphaned_messages", "Messages kept for an upstream that no longer has a route.")
 		out.end(o.Topic, o.Upstream, float64(o.Backlog))
 	}
 	return out.Flush()

@@ -44,7 +44,7 @@ func (r *Report) collect(s series) {
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)
 	}
-	s.Count("unrouted_topics", int64(r.Unrouted.Count-r.Unrouted.Local), "Topics with messages that no lane forwards and no consumer reads, except local topics.")
+	s.Count("unrouted_topics", int64(r.Unrouted.Count-r.Unrouted.Local), "Topics with messages that no route forwards and no consumer reads, except local topics.")
 	for _, st := range r.Streams {
 		s.with("stream", st.Name).stream(st)
 	}
@@ -84,7 +84,7 @@ func (s series) upstream(u Upstream) {
 	if !u.LastAccepted.IsZero() {
 		s.Count("upstream_last_acknowledged_timestamp_seconds", u.LastAccepted.Unix(), "When the upstream last acknowledged a message, by this host's clock.")
 	}
-	s.Put("upstream_drain_seconds", secondsOrNever(u.Drain), "Estimated time until all its lanes have caught up; +Inf while they do not.")
+	s.Put("upstream_drain_seconds", secondsOrNever(u.Drain), "Estimated time until all its routes have caught up; +Inf while they do not.")
 	s.Count("upstream_rate_limit_bytes_per_second", u.RateLimit, "Current rate limit; 0 means none.")
 	s.Count("upstream_budget_bytes", u.DailyBudget, "Current daily budget; 0 means none.")
 	s.Count("upstream_budget_used_bytes", u.UsedToday, "Used bytes of today's budget.")
@@ -104,7 +104,7 @@ func (s series) upstream(u Upstream) {
 	s.Count("lane_forwarded_messages_total", u.Forwarded, "Messages that the upstream has acknowledged.")
 	s.Count("lane_parked_messages_total", u.Parked, "Messages that the upstream rejected permanently, and that became dead letters.")
 	s.Count("lane_held_messages_total", u.Held, "Messages blocked by a dead letter with the same ordering key.")
-	s.Count("lane_filtered_messages_total", u.Filtered, "Messages skipped by a lane's filter, or because they came from this upstream.")
+	s.Count("lane_filtered_messages_total", u.Filtered, "Messages skipped by a route's filter, or because they came from this upstream.")
 	s.Count("lane_superseded_messages_total", u.Superseded, "Messages skipped because a newer value was forwarded first.")
 	s.Count("lane_failures_total", u.Failures, "Attempts that the upstream did not accept completely.")
 }
@@ -142,7 +142,7 @@ func (s series) deadLetters(r *Report) {
 	s.Count("dead_letter_bytes", d.Bytes, "Bytes of all dead letters.")
 	s.Count("dead_letter_limit_bytes", d.MaxBytes, "Limit on the bytes of dead letters.")
 	s.Count("dead_letter_limit_messages", int64(d.MaxMessages), "Limit on the number of dead letters.")
-	s.Flag("dead_letter_full", d.Full, "1 while a lane waits because the dead-letter store is full.")
+	s.Flag("dead_letter_full", d.Full, "1 while a route waits because the dead-letter store is full.")
 	s.Count("dead_letter_damaged_files", int64(d.Damaged), "Files of dead letters that cannot be read.")
 	for _, u := range d.Upstreams {
 		of := s.with("upstream", u.Upstream)

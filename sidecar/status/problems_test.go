@@ -68,21 +68,21 @@ func TestReportListsCurrentFaultsBeforeLeftovers(t *testing.T) {
 	want := [][3]string{
 		{"stream-full", "y", "stream y is full and takes no messages"},
 		{"streams-failing", "", "streams: no space"},
-		{"dead-letters-full", "", "there is no room for more dead letters, so a lane waits"},
+		{"dead-letters-full", "", "there is no room for more dead letters, so a route waits"},
 		{"upstream-offline", "a", "upstream a is offline: refused"},
 		{"budget-used", "b", "upstream b has used up its daily budget"},
-		{"route-disk-full", "a/t", "the lane of t to a is disk-full"},
-		{"route-blocked", "b/t", "the lane of t to b is blocked"},
-		{"upstream-stalled", "b/u", "the lane of u to b is stalled: silent"},
-		{"input-failing", "tail", "the tail door: denied"},
+		{"route-disk-full", "a/t", "the route of t to a is disk-full"},
+		{"route-blocked", "b/t", "the route of t to b is blocked"},
+		{"upstream-stalled", "b/u", "the route of u to b is stalled: silent"},
+		{"input-failing", "tail", "the tail input: denied"},
 		{"downlink-offline", "e", "downlink e is offline: no topic"},
 		{"downlink-blocked", "f", "downlink f is blocked"},
 		{"dead-letters", "a", "dead letters of upstream a: 1"},
 		{"replay-waiting", "a", "the replay of dead letters to a waits: refused"},
 		{"dead-letters", "b", "dead letters of upstream b: 1 refused, 2 held behind them"},
 		{"dead-letters-damaged", "", "damaged files of dead letters: 3"},
-		{"orphaned-backlog", "c/t", "a backlog of 2 in t is kept for upstream c, to which no lane leads any more"},
-		{"unrouted-topic", "l", "no lane forwards and no consumer reads the messages of l, m, n, o, p and 1 more"},
+		{"orphaned-backlog", "c/t", "a backlog of 2 in t is kept for upstream c, to which no route leads any more"},
+		{"unrouted-topic", "l", "no route forwards and no consumer reads the messages of l, m, n, o, p and 1 more"},
 	}
 	m := troubled(new(int))
 	for _, r := range []*Report{m.Report(), m.Snapshot()} {
@@ -94,7 +94,7 @@ func TestReportListsCurrentFaultsBeforeLeftovers(t *testing.T) {
 			t.Errorf("%s with\n%q, want\n%q", r.Status, got, want)
 		}
 	}
-	if err := m.Forwarding(); err == nil || err.Error() != "the lane of s to a is offline: refused" {
+	if err := m.Forwarding(); err == nil || err.Error() != "the route of s to a is offline: refused" {
 		t.Errorf("forwarding: %v", err)
 	}
 }

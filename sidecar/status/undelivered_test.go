@@ -17,7 +17,7 @@ func TestRemainingOfAnOlderReleasesReport(t *testing.T) {
 	if got := r.Remaining(); err != nil || fmt.Sprint(got.Counts) != want || got.Total != 21 {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if text := new(View).Render(&r); !strings.Contains(text, "4 orphaned for old: Restore their lane") {
+	if text := new(View).Render(&r); !strings.Contains(text, "4 orphaned for old: Restore their route") {
 		t.Errorf("the view is\n%s", text)
 	}
 }

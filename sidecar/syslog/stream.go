@@ -52,7 +52,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		}
 		d.turnedAway.Add(1)
 		d.skipped(sockets.AddrPort(from).Addr(), causeConnections, 0, 0)
-		d.warn("syslog door is at max_connections", "from", from, "descriptor_limit", fdlimit.Limit())
+		d.warn("syslog input is at max_connections", "from", from, "descriptor_limit", fdlimit.Limit())
 	}
 }
 

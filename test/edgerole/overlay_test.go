@@ -84,7 +84,7 @@ func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
 		cases := [][2]string{
 			{"sidecar.downlinks.d: {upstream: core, from: payroll}", "has no permission to access Topic:payroll"},
 			{"sidecar.downlinks.d: {upstream: core, from: commands}", "downlink d does not work"}, // the topic does not exist
-			{"sidecar.lanes: [{topics: ['*'], upstream: core, rename: payroll}]", "rejected: upstream core would deny the lane of t"},
+			{"sidecar.lanes: [{topics: ['*'], upstream: core, rename: payroll}]", "rejected: upstream core would deny the route of t"},
 			{"sidecar.upstreams.core.daily_budget: 300KiB", "is used up"},
 			{"sidecar.upstreams.core.daily_budget: 250KiB", "cuts the edge off"},
 			{"sidecar.upstreams.core.rate: 1", "cuts the edge off"},

@@ -109,7 +109,7 @@ func (t trial) precheck(ctx context.Context, allowDrop bool) error {
 	}
 	toCore := func(name string) bool { return IsCore(next.Sidecar.Upstreams[name]) }
 	if !slices.ContainsFunc(next.Sidecar.Lanes, func(l configs.Lane) bool { return toCore(l.Upstream) || slices.ContainsFunc(l.Failover, toCore) }) {
-		return errors.New("no lane would lead to the core, so the edge would not connect to it")
+		return errors.New("no route would lead to the core, so the edge would not connect to it")
 	}
 	for _, u := range t.report.Upstreams {
 		rate, budget := t.loweredLimits(&u)

@@ -176,7 +176,7 @@ func TestSuspendedSidecarRejectsAndLosesNothing(t *testing.T) {
 	_, err = io.WriteString(conn, "<13>entry\n")
 	must(t, errors.Join(err, conn.Close()))
 	eventually(t, func() error {
-		if problems := strings.Join(m.Sidecar().Status().Problems, "\n"); !strings.Contains(problems, "the syslog door") {
+		if problems := strings.Join(m.Sidecar().Status().Problems, "\n"); !strings.Contains(problems, "the syslog input") {
 			return fmt.Errorf("syslog does not wait: %s", problems)
 		}
 		return nil

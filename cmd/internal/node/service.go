@@ -144,7 +144,7 @@ func (n *Node) openWithInheritedSockets() error {
 		return err
 	}
 	for _, address := range inherited.Unused() {
-		n.log.Warn("no door has the address of an inherited socket, so its clients get no response; "+
+		n.log.Warn("no input has the address of an inherited socket, so its clients get no response; "+
 			"configure it under sidecar.inputs or remove it from the socket unit", "address", address)
 	}
 	return nil

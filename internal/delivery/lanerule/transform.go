@@ -99,7 +99,7 @@ func (t *Transform) Apply(room []byte, m *message.Message) (_ []byte, err error)
 			return room, fmt.Errorf("the route's body template cannot take a body with Content-Encoding %.32q", encoding)
 		}
 		if m.Body, err = message.Decompress(m.SysFlag, m.Body, mostUnpacked); err != nil {
-			return room, fmt.Errorf("unpack the body for the lane's template: %w", err)
+			return room, fmt.Errorf("unpack the body for the route's template: %w", err)
 		}
 		at := len(room)
 		room = t.body.AppendTo(room, m)
@@ -116,7 +116,7 @@ func (t *Transform) Apply(room []byte, m *message.Message) (_ []byte, err error)
 	}
 	m.Properties = slices.Clip(room[at:])
 	if len(m.Properties) > message.MaxPropertiesLen {
-		return room, fmt.Errorf("the lane's templates make %d bytes of properties, more than %d", len(m.Properties), message.MaxPropertiesLen)
+		return room, fmt.Errorf("the route's templates make %d bytes of properties, more than %d", len(m.Properties), message.MaxPropertiesLen)
 	}
 	return room, nil
 }

@@ -51,8 +51,8 @@ var descriptions = []description{
 	{DeadLetter, true, "Replay or drop them; 'sluice dlq list' gives the reasons."},
 	{Blocked, true, "Replay or drop the dead letters before them; see 'sluice dlq list'."},
 	{Abandoned, true, "Start a producer of their group, so that it commits or rolls back."},
-	{Orphaned, true, "Restore their lane, or use 'sluice upstream transfer' or 'sluice upstream discard'."},
-	{Unrouted, true, "Add a lane or a consumer for the unrouted topics in 'sluice status', or delete those."},
+	{Orphaned, true, "Restore their route, or use 'sluice upstream transfer' or 'sluice upstream discard'."},
+	{Unrouted, true, "Add a route or a consumer for the unrouted topics in 'sluice status', or delete those."},
 	{PossiblyLost, true, "The upstream may have lost them; use 'sluice upstream replay' or 'sluice upstream dismiss'."},
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 var unroutedTopic = health.Kind{Code: "unrouted-topic", Severity: health.Degraded, Leftover: true,
-	Fix: "Check the topic's spelling. Add a lane or a consumer before retention deletes its messages, or delete the topic."}
+	Fix: "Check the topic's spelling. Add a route or a consumer before retention deletes its messages, or delete the topic."}
 
 // UnroutedTopics names the topics with Unrouted messages. They are probably misspelt, or missing from the lanes.
 type UnroutedTopics []string
@@ -23,5 +23,5 @@ func (t UnroutedTopics) Problems() []health.Problem {
 	if len(t) > maxNamed {
 		names += fmt.Sprintf(" and %d more", len(t)-maxNamed)
 	}
-	return health.List{unroutedTopic.Problemf(t[0], "no lane forwards and no consumer reads the messages of %s", names)}
+	return health.List{unroutedTopic.Problemf(t[0], "no route forwards and no consumer reads the messages of %s", names)}
 }
