@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/sluicemq/sluice/internal/text/hint"
 	"github.com/sluicemq/sluice/internal/text/keynames"
 )
@@ -26,6 +28,20 @@ func unknownKeyText(section, name string) string {
 		return "unknown key; " + seeReference
 	}
 	return "unknown key; did you mean " + meant + "?"
+}
+
+// wantKeysText explains that the section or table n has got the value y, which has no keys.
+func wantKeysText(n *node, key string, y *yaml.Node) string {
+	want := "want " + n.kind.String() + " with keys"
+	for _, shape := range shapeExamples {
+		if matchesKey(shape.key, key) {
+			return want + ", as in " + shape.example
+		}
+	}
+	if y.Kind == yaml.SequenceNode {
+		return want + ", not a list"
+	}
+	return want + `, each written as "key: value" with a space after the colon`
 }
 
 // meantKey returns the full key of which name is a synonym or a misspelling in a section, or "".

@@ -29,6 +29,7 @@ func TestHintForAKeyIsRightOrAbsent(t *testing.T) {
 func TestHintsForValuesAndSyntax(t *testing.T) {
 	checkErrors(t, "a.yaml", map[string]string{
 		"roles: edge": "did you mean sidecar?", "roles: core": "did you mean namesrv and broker?", "roles: proxy": "want one of namesrv",
+		"sidecar.upstreams: [{url: nats://a}]": "as in upstreams: {NAME: {url: URL}}", soleUpstream("tls: true"): "as in tls: {enabled: true}",
 		soleUpstream("kind: JetStream"):                                     "did you mean nats?",
 		"sidecar:\n  routes:\n    - topics:\u00a0a\n      upstream: core\n": "a.yaml:3: " + wantPlainSpaces,
 	})
@@ -96,6 +97,8 @@ func TestMistakesAreUnusedSectionsAndMistypedFilters(t *testing.T) {
 		{"controller.id: a", "controller: has no effect"},
 		{"broker.replication.min_in_sync: 2", "broker.replication: has no effect, because it has no role"},
 		{"admin.tls: {cert: a, key: b}", "admin: has no effect, because it has no listen address"},
+		{"sidecar.inputs.mqtt: {}", "a.yaml:1: sidecar.inputs.mqtt: has no effect, because it lacks listen"},
+		{"sidecar.inputs.syslog.topic: syslog", "sidecar.inputs.syslog: has no effect"},
 		{two, "sidecar.upstreams.b: has no effect"},
 		{mqtt + "sidecar.inputs.mqtt.topic_map: [{filter: sensors/*, topic: a}]", "topic_map[0].filter"},
 		{"sidecar.downlinks.a: {upstream: core, from: a, tags: 'all, shop-7'}", "separate tags with ||"},
@@ -126,7 +129,10 @@ func TestExamplesHaveNoMistakes(t *testing.T) {
 		loaders = append(loaders, Loader{File: file, Outside: true})
 	}
 	for _, l := range loaders {
-		if got := load(t, l).Mistakes(); len(got) > 0 {
+		c, shown := load(t, l), new(strings.Builder)
+		must(t, c.Show(shown))
+		again := parsed(t, Loader{Outside: true}, shown.String())
+		if got := slices.Concat(c.Mistakes(), again.Mistakes()); len(got) > 0 {
 			t.Error(got)
 		}
 	}

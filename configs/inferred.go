@@ -7,6 +7,7 @@ import (
 
 const (
 	upstreamsKey    = "sidecar.upstreams"
+	inputsKey       = "sidecar.inputs"
 	routesKey       = "sidecar.routes"
 	defaultUpstream = "core"
 )

@@ -97,7 +97,7 @@ func (s *source) problem(key string, line int, format string, args ...any) {
 // keys reads a YAML mapping into a section or a table.
 func (s *source) keys(n *node, key string, y *yaml.Node, into map[string]any) {
 	if y.Kind != yaml.MappingNode {
-		s.problem(key, y.Line, "want %s with keys, each written as \"key: value\" with a space after the colon", n.kind)
+		s.problem(key, y.Line, "%s", wantKeysText(n, key, y))
 		return
 	}
 	afterSecret := false
@@ -163,6 +163,9 @@ func (s *source) value(n *node, key string, y *yaml.Node, line int) (any, bool) 
 		}
 		if !isNull(y) {
 			s.keys(n, key, y, into)
+		}
+		if len(into) == 0 && parent(key) == inputsKey { // for warnOfDisabledInputs
+			s.origins[key] = s.originOf(line)
 		}
 		return into, true
 	case list:

@@ -138,3 +138,15 @@ var valueSynonyms = []term{
 	{"level", "trace verbose", "debug"},
 	{"flush", "always fsync", "sync"},
 }
+
+// shapeExamples show the sections that other programs write as a list, an address or a switch.
+var shapeExamples = []struct{ key, example string }{
+	{upstreamsKey, "upstreams: {NAME: {url: URL}}"},
+	{inUpstream, "upstreams: {NAME: {url: URL}}"},
+	{inClientTLS, "tls: {enabled: true}"},
+	{inputsKey, "inputs: {mqtt: {listen: 127.0.0.1:1883}}"},
+	{inputsKey + ".mqtt", "mqtt: {listen: 127.0.0.1:1883}"},
+	{inputsKey + ".http", "http: {listen: 127.0.0.1:9801}"},
+	{inputsKey + ".tail", "tail: {files: [{paths: [PATH], topic: TOPIC}]}"},
+	{"sidecar.downlinks", "downlinks: {NAME: {upstream: UPSTREAM, from: TOPIC}}"},
+}

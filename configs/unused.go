@@ -3,6 +3,7 @@ package configs
 import (
 	"reflect"
 	"slices"
+	"strings"
 )
 
 // Mistakes returns those Notes that show a valid configuration to do less than it says: sections that have no effect,
@@ -36,6 +37,7 @@ func (c *Config) warnOfUnusedSections(brokerConf bool) {
 		}
 	}
 	if c.Has(RoleSidecar) {
+		c.warnOfDisabledInputs()
 		c.warnOfUnusedUpstreams()
 	}
 }
@@ -80,6 +82,22 @@ func (c *Config) usedElsewhere(key string) bool {
 func (c *Config) hasDefaults(section string) bool {
 	defaults, err := Loader{}.Load()
 	return err == nil && !Diff(defaults, c).Touch(section)
+}
+
+// warnOfDisabledInputs reports an input that is named without any of the keys that enable it.
+func (c *Config) warnOfDisabledInputs() {
+	enablingKeys := map[string][]string{"mqtt": {"listen"}, "syslog": {"udp", "tcp", "unix"}, "tail": {"files"}}
+	for _, input := range sortedKeys(enablingKeys) {
+		key, names := join(inputsKey, input), enablingKeys[input]
+		reason := "it lacks " + strings.Join(names, " or ")
+		switch {
+		case slices.ContainsFunc(names, func(name string) bool { return c.given(join(key, name)) }):
+		case c.given(key): // as an empty section
+			c.mistake(key, "has no effect, because "+reason)
+		default:
+			c.warnIfWritten(key, join(key, names[0]), reason)
+		}
+	}
 }
 
 func (c *Config) warnOfUnusedUpstreams() {

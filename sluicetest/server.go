@@ -15,6 +15,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,9 +48,11 @@ type Server struct {
 // come after a second. The broker flushes in the background unless they set broker.flush.
 func Start(t testing.TB, settings ...string) *Server {
 	t.Helper()
-	names := startNode(t, settings, "roles=[namesrv]", "namesrv.listen=127.0.0.1:0")
+	defaults := []string{"log.level=warn", "broker.vip_channel=false", "broker.flush=async", "broker.store.segment=16MiB"}
+	settings = slices.Concat(defaults, settings)
+	names := startNode(t, without("broker", settings), "roles=[namesrv]", "namesrv.listen=127.0.0.1:0")
 	s := &Server{Addr: names.Addr(embedded.NameServer), t: t}
-	s.broker = startNode(t, settings, "roles=[broker]", "broker.listen=127.0.0.1:0", "broker.namesrv=["+s.Addr+"]")
+	s.broker = startNode(t, without("namesrv", settings), "roles=[broker]", "broker.listen=127.0.0.1:0", "broker.namesrv=["+s.Addr+"]")
 	s.Client = s.Connect(client.Options{})
 	s.await("the broker to register", func(ctx context.Context) error {
 		_, err := admin.Masters(ctx, s.Client, "")
@@ -58,11 +61,15 @@ func Start(t testing.TB, settings ...string) *Server {
 	return s
 }
 
-// startNode runs a node with the test's defaults, the caller's settings and a role's own, in rising precedence.
+// without leaves out the settings of a role, about which a node without that role would warn.
+func without(role string, settings []string) []string {
+	return slices.DeleteFunc(slices.Clone(settings), func(setting string) bool { return strings.HasPrefix(setting, role) })
+}
+
+// startNode runs a node with the caller's settings and a role's own, which take precedence.
 func startNode(t testing.TB, settings []string, role ...string) *embedded.Node {
 	t.Helper()
-	defaults := []string{"log.level=warn", "broker.vip_channel=false", "broker.flush=async", "broker.store.segment=16MiB"}
-	n, err := embedded.Start(embedded.Options{Set: slices.Concat(defaults, settings, role, []string{"data=" + t.TempDir()}), Log: t.Output()})
+	n, err := embedded.Start(embedded.Options{Set: slices.Concat(settings, role, []string{"data=" + t.TempDir()}), Log: t.Output()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -81,6 +81,7 @@ func TestCheckCoversEveryPath(t *testing.T) {
 		"access.admin.password_file": {"access.admin.user=a"}, "access.inner.password_file": {"access.inner.user=a"},
 		"gateway.authority":      {"access={authentication: true, admin: {user: a, password: b}}"},
 		core + "secret_key_file": {core + "access_key=a"},
+		core + "password_file":   {core + "user=a"},
 		core + "credentials":     {"sidecar.upstreams={core: {kind: nats, stream: S, url: 'nats://127.0.0.1:1'}}"},
 	}
 	for _, name := range pathKeys(reflect.TypeFor[configs.Config](), "") {

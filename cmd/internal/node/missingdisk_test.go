@@ -20,8 +20,9 @@ import (
 // withUpstream returns the options of an edge whose upstream has these keys and no others.
 func (s *securedSite) withUpstream(dir, keys string) node.Options {
 	o := nodetest.Options(s.shop, dir, "roles=sidecar", shortBackoff)
+	o.Loader.Set = slices.DeleteFunc(o.Loader.Set, func(setting string) bool { return strings.HasPrefix(setting, "broker.") })
 	o.Loader.File = filepath.Join(s.t.TempDir(), "edge.yaml")
-	fixture.WriteFile(s.t, o.Loader.File, "sidecar: {upstreams: {core: {kind: rocketmq, "+keys+"}}}")
+	fixture.WriteFile(s.t, o.Loader.File, "sidecar: {upstreams: {core: {"+keys+"}}}")
 	return o
 }
 
