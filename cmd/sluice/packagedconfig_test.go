@@ -25,7 +25,7 @@ func TestJoinChangesOnlyThePackagesExampleAddress(t *testing.T) {
 	failsWithoutChange(t, dir, exitFailure, "refused", "join", token, "-c", file)
 	failsWithoutChange(t, dir, exitUsage, "only argument", "join", token, "plant-7", "-c", file)
 	startInitializedCore(t, core)
-	for old, edit := range map[string]string{"127.0.0.1:9876": "10.0.0.1:9876", "# access_key": "access_key"} {
+	for old, edit := range map[string]string{"127.0.0.1:9876": "10.0.0.1:9876", "# user": "user"} {
 		fixture.WriteFile(t, file, strings.Replace(text, old, edit, 1))
 		failsWithoutChange(t, dir, exitFailure, "exists already", "join", token, "-c", file)
 	}

@@ -218,7 +218,7 @@ func TestRunRefuses(t *testing.T) {
 		err  string
 	}{
 		{[]string{"--set", "roles=namesrv", "--set", "namesrv.listen=" + busy.Addr().String()}, exitFailure, "sluice: namesrv.listen: listen tcp"},
-		{[]string{"--set", "roles=sidecar", "--set", "sidecar.doors.rocketmq.listen=127.0.0.1:0", "--set", "sidecar.doors.http.listen=" + busy.Addr().String()}, exitFailure, "sluice: sidecar.doors.http.listen: listen tcp"},
+		{[]string{"--set", "roles=sidecar", "--set", "sidecar.inputs.rocketmq.listen=127.0.0.1:0", "--set", "sidecar.inputs.http.listen=" + busy.Addr().String()}, exitFailure, "sluice: sidecar.inputs.http.listen: listen tcp"},
 		{[]string{"--set", "roles=broker", "--set", "data=" + used}, exitFailure, "in use by process"},
 		{[]string{"--set", "roles=broker", "--set", "data=" + file}, exitFailure, "not a directory"},
 		{[]string{"--set", "rols=x"}, exitUsage, "did you mean roles?"},
