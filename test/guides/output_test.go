@@ -7,7 +7,7 @@ import (
 )
 
 // variable matches what differs between two runs: times, durations, sizes and message IDs.
-var variable = regexp.MustCompile(`\b(\d+(\.\d+)?(ms|s|m|h))+\b|\b\d+(\.\d+)? [KMG]?i?B\b|\b[0-9A-F]{32}\b|\d{4}-\d\d-\d\d[ T]\d\d:\d\d\S*`)
+var variable = regexp.MustCompile(`\b(\d+(\.\d+)?(ms|s|m|h))+\b|\b\d+(\.\d+)? [KMG]?i?B\b|\b[0-9A-F]{32}\b|\d{4}-\d\d-\d\d[ T]\d\d:\d\d[^\s"]*`)
 
 // shows reports whether the step shows this output, apart from spacing and variable parts.
 // A line of "..." stands for any number of lines, and "..." within a line for any text.
@@ -45,6 +45,7 @@ func TestShownOutputIsCompared(t *testing.T) {
 		{shown, "Backlog 999 (233 KiB), oldest 2s\ncore offline 7\n", false},
 		{shown, "Backlog 1000 (233 KiB), oldest 2s\ncore online 7\n", false},
 		{shown, "Backlog 1000 (233 KiB), oldest 2s\ncore offline 7\nmore\n", false},
+		{`{"born":"2026-03-01T08:00:00Z","body":"a"}`, `{"born":"2026-03-02T09:00:00Z","body":"b"}`, false},
 		{"", "unexpected\n", false},
 	} {
 		if got := (step{output: c.shown}).shows(c.output); got != c.want {
