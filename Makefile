@@ -211,7 +211,7 @@ vectors:
 interop:
 	@$(TEST) -tags $(BUILD_TAGS),interop $(SHORT) -parallel 3 -timeout 45m -run $(call declared,$(call tagged,interop,test/interop)) ./test/interop
 
-# The recipes of docs/reference/destinations.md through an outage. The tests mostly wait, so all run at once.
+# The manual's recipes for other systems through an outage. The tests mostly wait, so all run at once.
 # Needs Python, Prometheus, InfluxDB, VictoriaMetrics and mosquitto.
 destinations:
 	test/destinations/python/run install

@@ -136,12 +136,18 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	}
 }
 
+// contributorPages are linked from CONTRIBUTING.md instead of the users' index.
+var contributorPages = []string{"docs/reference/design.md", "docs/reference/formats.md"}
+
 func TestIndexListsEveryPage(t *testing.T) {
-	pages := markdownPages(t, os.DirFS("../docs"))
-	listed := linkTargets(pages["README.md"])
-	for name := range pages {
-		if name != "README.md" && !slices.Contains(listed, name) {
-			t.Errorf("docs/README.md has no link to %s", name)
+	pages := markdownPages(t, os.DirFS(".."))
+	for name := range markdownPages(t, os.DirFS("../docs")) {
+		index, target := "docs/README.md", name
+		if slices.Contains(contributorPages, "docs/"+name) {
+			index, target = "CONTRIBUTING.md", "docs/"+name
+		}
+		if name != "README.md" && !slices.Contains(linkTargets(pages[index]), target) {
+			t.Errorf("%s has no link to %s", index, target)
 		}
 	}
 }
