@@ -61,3 +61,13 @@ func TestFlagsAndLanguages(t *testing.T) {
 		t.Error("absent and zero are confused")
 	}
 }
+
+func TestOnlyTheRemarkLinksToApachesFAQ(t *testing.T) {
+	for _, link := range []string{"https://rocketmq.apache.org/docs/bestPractice/06FAQ", "http://rocketmq.apache.org/docs/faq/"} {
+		remark := "no topic a\nSee " + link + " for further details."
+		err := Errorf(TopicNotExist, "%s", remark)
+		if err.Error() != "TOPIC_NOT_EXIST: no topic a" || err.Remark != remark {
+			t.Errorf("got %q with the remark %q", err, err.Remark)
+		}
+	}
+}

@@ -257,3 +257,37 @@ func TestASlaveReportsTheLossesOfItsStore(t *testing.T) {
 		p.slave.awaitControl("/v1/status", `{"status":"standby"`)
 	}
 }
+
+func TestAKeyThatNeedsARestartGetsNoAdviceToReload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := nodetest.Options(memnet.New(), t.TempDir(), "roles=namesrv")
+		o.Loader.File = filepath.Join(t.TempDir(), "sluice.yaml")
+		fixture.WriteFile(t, o.Loader.File, "log: {level: info}\n")
+		n := nodetest.StartWith(t, o)
+		fixture.WriteFile(t, o.Loader.File, "namesrv: {broker_timeout: 7m}\n")
+		_, _ = n.Reload(t.Context()) // the status has the outcome
+		report := askControl(n, http.MethodGet, "/v1/status").Body.String()
+		if !strings.Contains(report, `"fix":"Restart`) || strings.Contains(report, "sluice reload") {
+			t.Errorf("got %s", report)
+		}
+	})
+}
+
+func TestTheStatusTellsAUsersDataFromTheSystems(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		n := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
+		c := signedClient(t, network, n.Addr(node.Broker), "", "")
+		must(t, storeMessage(t.Context(), c, n.Addr(node.Broker), "demo"))
+		time.Sleep(time.Minute)
+		var r monitor.Report
+		must(t, json.Unmarshal(askControl(n, http.MethodGet, "/v1/status").Body.Bytes(), &r))
+		b := r.Broker
+		if b.Topics-b.SystemTopics != 1 || b.Groups != b.SystemGroups || r.Namesrv.Topics-r.Namesrv.SystemTopics != 1 {
+			t.Errorf("want one topic and no group, got %+v and %+v", b.Totals, r.Namesrv)
+		}
+		if b.Spool.Bytes-b.Spool.ReservedBytes != b.BytesIn {
+			t.Errorf("want %d bytes of messages, got %+v", b.BytesIn, b.Spool)
+		}
+	})
+}

@@ -10,7 +10,7 @@ import (
 
 const (
 	separator       = ": " // between the clauses of a chain of errors
-	maxPlainClauses = 3    // as in "file: key: mistake"
+	maxPlainClauses = 3
 	maxReasonRunes  = 400
 )
 
@@ -29,6 +29,8 @@ var (
 	circumstance = regexp.MustCompile(`rolled back|cannot reach|through the proxy|advertised\.listeners`)
 	// advice matches the end of a clause that says what to do or what follows.
 	advice = regexp.MustCompile(`; \w+ .*`)
+	// position matches the file and line with which a mistake in a configuration begins.
+	position = regexp.MustCompile(`^\S+:\d+$`)
 	// token matches a separator, or a quotation or parenthesis, inside which there is none.
 	token = regexp.MustCompile(`"(\\.|[^"\\])*"|\([^()]*\)|` + separator)
 )
@@ -80,13 +82,13 @@ func plainReason(chain []string) string {
 	return strings.Join(innermost(chain), separator)
 }
 
-// innermost returns a short chain without its wrappers. Of a long one it returns two clauses, which end with the
-// first advice if there is any.
+// innermost returns a short chain, or one about a line of a file, without its wrappers. Of another it returns two
+// clauses, which end with the first advice if there is any.
 func innermost(chain []string) []string {
 	last := len(chain) - 1
 	kept := slices.DeleteFunc(slices.Clone(chain[:last]), wrapper.MatchString)
 	kept = append(kept, chain[last])
-	if len(kept) <= maxPlainClauses {
+	if len(kept) <= maxPlainClauses || slices.ContainsFunc(kept, position.MatchString) {
 		return kept
 	}
 	end := slices.IndexFunc(kept, advice.MatchString)

@@ -50,6 +50,7 @@ func TestAChainOfErrorsBecomesItsPlainReason(t *testing.T) {
 func TestAPlainProblemStaysAsItIs(t *testing.T) {
 	for _, cause := range []string{
 		"",
+		"the file is not in force: a.yaml:1: lgo: unknown key; a.yaml:2: flush: want one of: sync, async",
 		"dead letters of upstream core: 3",
 		`the certificate "a: broken pipe: b" has expired (x: y: z: w)`,
 		"the tail input: open /var/log/connection refused: permission denied",
