@@ -32,7 +32,7 @@ function shortcut({ fix }, node) {
 function spoolTile(label, spool) {
   const limit = spool.max_bytes > 0 ? `of ${size(spool.max_bytes)}; ` : "";
   const reserved = spool.reserved_bytes > 0 ? `${size(spool.reserved_bytes)} more reserved; ` : "";
-  return [label, size(spool.bytes - spool.reserved_bytes), `${limit}${reserved}${size(spool.disk_free_bytes)} free`];
+  return [label, size(spool.bytes - spool.reserved_bytes), `${limit}${reserved}${size(spool.disk_free_bytes)} free on disk`];
 }
 
 function sidecar(s) {
@@ -79,7 +79,7 @@ function broker(b) {
   if (b.unavailable) return section("Broker", note("", b.unavailable));
   return section(`Broker ${b.name} in ${b.cluster}`,
     tiles(
-      ["Stored", count(b.stored), size(b.stored_bytes) + (b.rejected > 0 ? `, ${count(b.rejected)} rejected` : "")],
+      ["Stored", count(b.stored), `${size(b.stored_bytes)} since the start` + (b.rejected > 0 ? `, ${count(b.rejected)} rejected` : "")],
       ["Pulled", count(b.pulled), size(b.pulled_bytes)],
       ["Consumer lag", link(count(b.lag), "groups", { store: "broker" })],
       ["Connections", count(b.connections)],
