@@ -253,6 +253,22 @@ func TestSecretsRotateWhileTheFileIsRefused(t *testing.T) {
 	s.want("a", true)
 }
 
+func TestAMissingSecretIsReportedUntilItIsBack(t *testing.T) {
+	token := filepath.Join(t.TempDir(), "token")
+	replace(t, token, "one")
+	s := newSite(t, leadingTo(`a, token: "${file:`+token+`}"`))
+	for _, restored := range []string{"one", "two"} {
+		must(t, os.Remove(token))
+		s.filesChanged(t.Context())
+		if err := s.SecretsError(); err == nil || !strings.Contains(err.Error(), token) {
+			t.Errorf("without the file: %v", err)
+		}
+		replace(t, token, restored)
+		s.filesChanged(t.Context())
+		must(t, s.SecretsError())
+	}
+}
+
 func TestWithoutTheWatchAFileWaitsToBeAskedFor(t *testing.T) {
 	s := newSite(t, leadingTo("a")+"reload: {watch: false}")
 	replace(t, s.loader.File, leadingTo("b"))

@@ -66,6 +66,7 @@ type Reloader struct {
 	begun   wake.Signal // wakes the judge: there is a new trial
 	renamed wake.Signal // wakes the watch: there may be other files
 	trouble atomic.Pointer[error]
+	secrets atomic.Pointer[error] // see SecretsError
 
 	mu      longlock.Mutex // one step at a time; the process is called under it
 	running version
@@ -119,6 +120,15 @@ func (r *Reloader) Trouble() error {
 	return nil
 }
 
+// SecretsError returns why the changed files of secrets could not be loaded, or nil. The process then uses the secrets that
+// it has, which a start would lack. It never waits.
+func (r *Reloader) SecretsError() error {
+	if err := r.secrets.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
 // Attach names the process that was built from Config, which is thereby good. It comes before
 // any call but Config and Trouble.
 func (r *Reloader) Attach(p Process, log *slog.Logger) {
@@ -164,6 +174,7 @@ func (r *Reloader) filesChanged(ctx context.Context) {
 // nobody is looking.
 func (r *Reloader) refreshLocked() {
 	if !r.running.config.Stale() {
+		r.secrets.Store(nil)
 		return
 	}
 	next, plan, err := r.planLocked(withOverrides(r.loader, r.running.config.ReplicationOverrides()), r.running.text)
@@ -171,6 +182,7 @@ func (r *Reloader) refreshLocked() {
 		err = r.applyLocked(next, r.process.Apply)
 	}
 	if err != nil {
+		r.secrets.Store(&err)
 		r.log.Error("secrets not reloaded, the old ones are kept", "reason", err)
 		return
 	}
@@ -246,6 +258,7 @@ func (r *Reloader) applyLocked(next version, apply func(old, next *configs.Confi
 		}
 	}
 	r.running = next
+	r.secrets.Store(nil)
 	r.renamed.Notify()
 	return nil
 }

@@ -26,13 +26,20 @@ func (n *Node) Reload(ctx context.Context) (reload.Plan, error) {
 func (n *Node) configProblems() []health.Problem {
 	err := n.reloader.Trouble()
 	if err == nil {
-		return nil
+		return n.secretProblems()
 	}
 	p := health.ConfigNotInForce.Problemf(n.options.Loader.File, "the configuration file is not in force: %v", err)
 	if needsRestart(err) {
 		p.Fix = "Restart the process to apply the file, or undo the change."
 	}
 	return []health.Problem{p}
+}
+
+func (n *Node) secretProblems() (found health.List) {
+	if err := n.reloader.SecretsError(); err != nil {
+		found.Addf(health.ConfigNotInForce, "secrets", "a secret cannot be loaded again, so the next start would fail: %v", err)
+	}
+	return found
 }
 
 // needsRestart reports whether a reload has failed for a change that only a start can apply.
