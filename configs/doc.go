@@ -18,7 +18,8 @@
 // `a=h1:9879,b=h2:9879,c=h3:9879`.
 //
 // An unknown key is an error, and so is a `SLUICE_` variable that resembles a key. Any other, such as `SLUICE_VERSION`, is
-// ignored with a warning. With an invalid configuration, Sluice exits with code 2 before it opens a store.
+// ignored with a warning, except those that Kubernetes sets for a Service.
+// With an invalid configuration, Sluice exits with code 2 before it opens a store.
 //
 // Sluice warns about a section that has no effect, such as `sidecar` in a core's file or an upstream that no route uses,
 // and about a filter that looks mistyped. It still starts, but `sluice config check --strict` fails.
@@ -38,7 +39,7 @@
 //  2. The upstream has a key that only one kind has, such as `namesrv` or `stream`.
 //  3. It has no `url`, as with only a `token`. It is then of kind `rocketmq`.
 //
-// Several kinds use `tls://` and `wss://`, so those do not tell the kind. Every kind logs in with `user`, and
+// A bare `HOST:PORT`, `tls://`, `ws://` and `wss://` do not tell the kind. Every kind logs in with `user`, and
 // `password` or `password_file`.
 //
 // # Values

@@ -19,6 +19,9 @@ const FileVariable = envPrefix + "CONFIG"
 var serviceLink = regexp.MustCompile(
 	`^SLUICE_(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
+// linkedPort matches those of them that end in _PORT, with their values.
+var linkedPort = regexp.MustCompile(`_(SERVICE|TCP|UDP|SCTP)_PORT[=_]|=(tcp|udp|sctp)://`)
+
 // variables maps names of environment variables to keys.
 type variables struct {
 	byName map[string][]variable
@@ -70,7 +73,7 @@ func (b *layers) variables() variables {
 }
 
 // lookup finds the key of a variable. No node and no error: the variable is none of ours.
-func (v variables) lookup(name string) (string, *node, error) {
+func (v variables) lookup(name, value string) (string, *node, error) {
 	name = currentVariable(name)
 	found := v.byName[name]
 	switch {
@@ -78,6 +81,8 @@ func (v variables) lookup(name string) (string, *node, error) {
 		return found[0].key, found[0].node, nil
 	case len(found) > 1:
 		return "", nil, fmt.Errorf("may mean %s or %s; use the file or --set", found[0].key, found[1].key)
+	case strings.HasSuffix(name, "_PORT") && !linkedPort.MatchString(name+"="+value):
+		return "", nil, fmt.Errorf("%w; a port is part of an address, such as listen or url", errForeignVariable)
 	case name == FileVariable || serviceLink.MatchString(name):
 		return "", nil, nil
 	}

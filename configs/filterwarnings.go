@@ -82,6 +82,20 @@ func (c *Config) warnOfTopicMap() {
 	}
 }
 
+// warnOfPlaceholders adds notes on braces that would become part of a subject or topic upstream.
+func (c *Config) warnOfPlaceholders() {
+	known := strings.NewReplacer("{stream}", "", "{topic}", "", "{queue}", "")
+	for _, name := range sortedKeys(c.Sidecar.Upstreams) {
+		u, key := c.Sidecar.Upstreams[name], join(upstreamsKey, name)
+		if strings.Contains(known.Replace(u.Subject), "{") {
+			c.note(key+".subject", key, "has braces that are sent as they are; the placeholders are {stream}, {topic} and {queue}")
+		}
+		if strings.Contains(u.Topic, "{{") {
+			c.note(key+".topic", key, "has braces that are sent as they are; write a placeholder as {topic}")
+		}
+	}
+}
+
 const ownGroups = "sluice-" + identity.Placeholder + "-"
 
 // isForeignGroup reports whether a core denies a group to an enrolled edge, whatever its id.

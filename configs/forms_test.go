@@ -244,6 +244,8 @@ func TestWarnings(t *testing.T) {
 		{"a.conf", "namesrvAddr=[::1]:1;localhost:1", ""},
 		{"a.conf", "brokerId=0\nAuthenticationEnable=true", "nearest known property is authenticationEnabled"},
 		{"a.yaml", "broker: {namesrv: hub:1, advertise: localhost:1}", "broker.advertise"},
+		{"a.yaml", soleUpstream("url: nats://a, stream: S, subject: '{edge_id}.{topic}'"), "subject: has braces that are sent"},
+		{"a.yaml", soleUpstream("url: mqtt://a, topic: 'a/{{ topic }}'"), "topic: has braces that are sent"},
 		{"a.yaml", "broker.namesrv: hub:1\nroles: sidecar", "broker: has no effect, because roles does not include broker"},
 		{"a.yaml", "\n", "is empty"},
 		{"a.yaml", admin("${file:" + write(t, "x\n  \n") + "}"), ""},

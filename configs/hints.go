@@ -33,15 +33,24 @@ func unknownKeyText(section, name string) string {
 // wantKeysText explains that the section or table n has got the value y, which has no keys.
 func wantKeysText(n *node, key string, y *yaml.Node) string {
 	want := "want " + n.kind.String() + " with keys"
-	for _, shape := range shapeExamples {
-		if matchesKey(shape.key, key) {
-			return want + ", as in " + shape.example
-		}
+	lacksSpace := n.key(keyPrefix(y.Value)) != nil
+	if example := shapeExample(key); example != "" && !lacksSpace {
+		return want + example
 	}
 	if y.Kind == yaml.SequenceNode {
 		return want + ", not a list"
 	}
 	return want + `, each written as "key: value" with a space after the colon`
+}
+
+// shapeExample returns a clause that shows how a key is written, or "".
+func shapeExample(key string) string {
+	for _, shape := range shapeExamples {
+		if matchesKey(shape.key, key) {
+			return ", as in " + shape.example
+		}
+	}
+	return ""
 }
 
 // meantKey returns the full key of which name is a synonym or a misspelling in a section, or "".
@@ -144,6 +153,9 @@ func (v variables) explainUnknown(name string) error {
 
 // meant returns the variable that an unknown one stands for, or "".
 func (v variables) meant(name string) string {
+	if name == FileVariable+"_FILE" || name == FileVariable+"_PATH" {
+		return FileVariable
+	}
 	section := variable{name: strings.TrimSuffix(envPrefix, "_")}
 	values := []string{strings.TrimPrefix(FileVariable, envPrefix)}
 	var longer []string // those that have the same words, and more in front

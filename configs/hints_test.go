@@ -68,7 +68,7 @@ func TestEverySynonymLeadsToAKey(t *testing.T) {
 }
 
 func TestOnlyAVariableThatResemblesAKeyStopsAStart(t *testing.T) {
-	for name := range strings.FieldsSeq("VERSION HOME DIR USER TOKEN URL NAME DATE DEBUG IMAGE_TAG BUILD_DATE DOWNLOAD_URL SHA256") {
+	for name := range strings.FieldsSeq("VERSION HOME DIR USER TOKEN URL NAME DATE DEBUG IMAGE_TAG BUILD_DATE DOWNLOAD_URL SHA256 PORT SIDECAR_INPUTS_MQTT_PORT") {
 		c := load(t, Loader{Environ: []string{envPrefix + name + "=1"}})
 		if len(c.Notes()) != 1 || !strings.Contains(c.Notes()[0], envPrefix+name) || len(c.Mistakes()) > 0 {
 			t.Errorf("%s: notes %q, mistakes %v", name, c.Notes(), c.Mistakes())
@@ -77,7 +77,7 @@ func TestOnlyAVariableThatResemblesAKeyStopsAStart(t *testing.T) {
 	for name, want := range map[string]string{
 		"DATA_DIR": "SLUICE_DATA?", "ROLE": "SLUICE_ROLES?", "LOGLEVEL": "SLUICE_LOG_LEVEL?", "EDGE_ID": "SLUICE_SIDECAR_EDGE_ID?",
 		"ACCESS_AUTH": "SLUICE_ACCESS_AUTHENTICATION?", "SIDECAR_DOORS_HTTP_ADDRESS": "SLUICE_SIDECAR_INPUTS_HTTP_LISTEN?",
-		"SIDECAR_UPSTREAMS_CORE_USERNAME": "SLUICE_SIDECAR_UPSTREAMS_CORE_USER?", "CONFG": "SLUICE_CONFIG?",
+		"SIDECAR_UPSTREAMS_CORE_USERNAME": "SLUICE_SIDECAR_UPSTREAMS_CORE_USER?", "CONFG": "SLUICE_CONFIG?", "CONFIG_FILE": "SLUICE_CONFIG?",
 		"BROKER_THREADS": seeReference, "SIDCAR_UPSTREAMS_HUB_URL": seeReference, "UPSTREAMS_HUB_URL": seeReference,
 	} {
 		_, err := Loader{Environ: []string{envPrefix + name + "=1"}}.Load()

@@ -146,6 +146,7 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	c.warnOfController()
 	c.warnOfDownlinks()
 	c.warnOfTopicMap()
+	c.warnOfPlaceholders()
 	return c, c.Validate()
 }
 
@@ -242,7 +243,7 @@ func (b *layers) environ(environ []string) error {
 		EnvironFunc: func() []string { return environ },
 		TransformFunc: func(name, value string) (string, any) {
 			s.at.Name = name
-			key, n, err := names.lookup(name)
+			key, n, err := names.lookup(name, value)
 			if err != nil {
 				b.unknownVariables[name] = err
 			}

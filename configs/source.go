@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -218,7 +219,7 @@ func (s *source) expand(n *node, key, raw string) (string, bool) {
 func (s *source) list(n *node, key string, y *yaml.Node, line int) (any, bool) {
 	items, ok := s.items(n, key, y)
 	if !ok {
-		s.problem(key, line, `want a list: start each entry with "- ", or number the entries from [0] without gaps; an empty list is []`)
+		s.problem(key, line, `want a list%s: start each entry with "- ", or number the entries from [0] without gaps; an empty list is []`, shapeExample(key))
 		return nil, false
 	}
 	s.origins[key] = s.originOf(line)
@@ -274,7 +275,7 @@ func (s *source) plain(n *node, key, raw string) (any, bool) {
 		return nil, false
 	}
 	if !flow {
-		s.problem(key, s.at.Line, "want %s in YAML flow style, such as {key: value} or [a, b]", n.kind)
+		s.problem(key, s.at.Line, "want %s in YAML flow style%s", n.kind, cmp.Or(shapeExample(key), ", such as {key: value} or [a, b]"))
 		return nil, false
 	}
 	return s.value(n, key, root, s.at.Line)

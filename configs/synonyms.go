@@ -139,10 +139,12 @@ var valueSynonyms = []term{
 	{"flush", "always fsync", "sync"},
 }
 
-// shapeExamples show the sections that other programs write as a list, an address or a switch.
+// shapeExamples show the sections and lists that other programs write in another shape.
 var shapeExamples = []struct{ key, example string }{
 	{upstreamsKey, "upstreams: {NAME: {url: URL}}"},
 	{inUpstream, "upstreams: {NAME: {url: URL}}"},
+	{"log", "log: {level: debug}"},
+	{inUpstream + ".headers", "[{name: NAME, value: VALUE}]"},
 	{inClientTLS, "tls: {enabled: true}"},
 	{inputsKey, "inputs: {mqtt: {listen: 127.0.0.1:1883}}"},
 	{inputsKey + ".mqtt", "mqtt: {listen: 127.0.0.1:1883}"},
