@@ -14,6 +14,12 @@ func (r *Report) Notes() (notes []string) {
 	if slices.ContainsFunc(r.Streams, exceedsSpool) {
 		notes = append(notes, "Streams count bytes before compression. The spool's limit applies after it.")
 	}
+	if slices.ContainsFunc(r.Streams, func(s streams.StreamStatus) bool { return s.MaxBytes > 0 && s.Bytes > s.MaxBytes }) {
+		notes = append(notes, "A stream holds more than its limit if that was lowered, or has shrunk with the free disk space.")
+	}
+	if slices.ContainsFunc(r.Streams, func(s streams.StreamStatus) bool { return s.Rejected > 0 }) {
+		notes = append(notes, "Messages that are rejected for lack of space are counted at their stream, not at their input.")
+	}
 	if r.hasSharedBacklog() {
 		notes = append(notes, "The backlog counts a message once for each upstream that it waits for.")
 	}

@@ -15,6 +15,8 @@ func TestViewSaysWhyStatisticsDiffer(t *testing.T) {
 		{`{"spool":{"max_bytes":10},"streams":[{"max_bytes":41}]}`, "before compression", 1},
 		{`{"lanes":[{"topic":"a","backlog":1},{"topic":"a","backlog":1}]}`, "once for each upstream", 1},
 		{`{"lanes":[{"topic":"a","backlog":1},{"topic":"a"},{"topic":"b","backlog":1}]}`, "TOPIC", 0},
+		{`{"spool":{"bytes":9},"streams":[{"bytes":5,"max_bytes":2}]}`, "more than its limit", 1},
+		{`{"streams":[{"rejected":4}]}`, "not at their input", 1},
 		{`{"streams":[{"messages":5,"accepted":2}]}`, "since the last start", 1},
 	} {
 		var r Report

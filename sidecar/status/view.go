@@ -167,6 +167,9 @@ func (v *View) doubts(r *Report) {
 		}
 	}
 	v.table("UNCERTAIN AT,TOPIC,QUEUE,OFFSETS,CAUSE", rows)
+	if len(rows) > 0 {
+		v.out.WriteString("These messages may not be upstream exactly once and in order.\n")
+	}
 }
 
 func (v *View) table(head string, rows [][]any) {

@@ -53,7 +53,7 @@ var descriptions = []description{
 	{Abandoned, true, "Start a producer of their group, so that it commits or rolls back."},
 	{Orphaned, true, "Restore their route, or use 'sluice upstream transfer' or 'sluice upstream discard'."},
 	{Unrouted, true, "Add a route or a consumer for the unrouted topics in 'sluice status', or delete those."},
-	{PossiblyLost, true, "The upstream may have lost them; use 'sluice upstream replay' or 'sluice upstream dismiss'."},
+	{PossiblyLost, true, "The upstream may have lost them; use 'sluice upstream replay' or 'sluice status dismiss'."},
 }
 
 // Kinds lists all kinds.

@@ -133,6 +133,9 @@ func (r *record) refusalProblem(refusal *Refusal) health.Problem {
 	if r.JoinKey != nil && (r.joined() || IsListed(refusal)) {
 		p.Fix = "Run '" + fingerprintOf(publicOf(r.JoinKey)).AdmitCommand() + "' at the core. The edge keeps trying, and its messages wait in the spool."
 	}
+	if refusal.Reason == Cloned {
+		p.Fix += " If this copy runs by mistake, stop it instead."
+	}
 	return p
 }
 

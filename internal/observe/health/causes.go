@@ -10,37 +10,49 @@ import (
 type phrase struct {
 	clause *regexp.Regexp
 	plain  string // PEER stands for the peer's address, and $1 for the clause's first group
+	remedy string // what to do if a connection to an upstream fails so; may be empty
 }
 
 // newPhrase matches whole clauses, so that the name of a topic or a file is not taken for a cause.
-func newPhrase(plain string, patterns ...string) phrase {
-	return phrase{regexp.MustCompile(`^(?:` + strings.Join(patterns, "|") + `)$`), plain}
+func newPhrase(plain, remedy string, patterns ...string) phrase {
+	return phrase{regexp.MustCompile(`^(?:` + strings.Join(patterns, "|") + `)$`), plain, remedy}
 }
 
+const (
+	checkLink      = "Check the link, the server and its address."
+	checkName      = "Check the name in the address, this host's DNS and the link."
+	checkAuthority = "Check that the address leads to the right server, and name a private authority in tls.ca."
+	checkClock     = "Check this host's clock, or renew the server's certificate."
+	checkLogin     = "Correct the upstream's user and password, token or credentials, or the user at the server."
+	createTopic    = "Create the topic at the upstream."
+)
+
 var phrases = []phrase{
-	newPhrase("connection refused by PEER", `connection refused`),
-	newPhrase("the name $1 was not found", `lookup (\S+)(?: on \S+)?`),
-	newPhrase("the network has no path to PEER", `no route to host`, `network is (unreachable|down)`, `host is down`),
-	newPhrase("PEER does not respond in time", `i/o timeout`, `connection timed out`, `no answer in time`,
+	newPhrase("connection refused by PEER", checkLink, `connection refused`),
+	newPhrase("the name $1 was not found", checkName, `lookup (\S+)(?: on \S+)?`),
+	newPhrase("the network has no path to PEER", checkLink, `no route to host`, `network is (unreachable|down)`, `host is down`),
+	newPhrase("PEER does not respond in time", checkLink, `i/o timeout`, `connection timed out`, `no answer in time`,
 		`no acknowledgement( (from|after|within) .*)?`),
-	newPhrase("the attempt has timed out", `context deadline exceeded`),
-	newPhrase("the connection to PEER was closed", `connection reset by peer`, `broken pipe`, `use of closed network connection`),
+	newPhrase("the attempt has timed out", "", `context deadline exceeded`),
+	newPhrase("the connection to PEER was closed", "", `connection reset by peer`, `broken pipe`, `use of closed network connection`),
 
-	newPhrase("the certificate of PEER is from an authority that this host does not trust", `certificate signed by unknown authority.*`),
-	newPhrase("the certificate of PEER has expired or is not yet valid", `certificate has expired or is not yet valid`),
-	newPhrase("the certificate of PEER is for another name", `certificate is valid for .*`, `certificate is not valid for any names.*`,
+	newPhrase("the certificate of PEER is from an authority that this host does not trust", checkAuthority, `certificate signed by unknown authority.*`),
+	newPhrase("the certificate of PEER has expired or is not yet valid", checkClock, `certificate has expired or is not yet valid`),
+	newPhrase("the certificate of PEER is for another name", "", `certificate is valid for .*`, `certificate is not valid for any names.*`,
 		`cannot validate certificate for .*`),
-	newPhrase("PEER wants a client certificate that it trusts", `(bad|expired|unknown) certificate( authority)?`, `certificate required`),
-	newPhrase("PEER does not speak TLS", `first record does not look like a TLS handshake`),
+	newPhrase("PEER wants a client certificate that it trusts", "", `(bad|expired|unknown) certificate( authority)?`, `certificate required`),
+	newPhrase("PEER does not speak TLS", "", `first record does not look like a TLS handshake`),
 
-	newPhrase("PEER rejects the login", `the signature does not fit`, `(?i:authorization violation)`, `bad user name or password.*`,
-		`SASL_AUTHENTICATION_FAILED`, `\S+ responds with 401 Unauthorized`),
-	newPhrase("$1", `(\S+ responds with \d{3} [A-Za-z ]+)`), // the body is a detail, whatever errors it quotes
-	newPhrase("the topic does not exist there", `TOPIC_NOT_EXIST`),
+	newPhrase("PEER rejects the login", checkLogin, `the signature does not fit`, `(?i:authorization violation)`, `bad user name or password.*`,
+		`SASL_AUTHENTICATION_FAILED`, `\S+ responds with 401 Unauthorized`, `the server rejects the connection: not authorized.*`),
+	newPhrase("$1", "", `(\S+ responds with \d{3} [A-Za-z ]+)`), // the body is a detail, whatever errors it quotes
+	newPhrase("the topic does not exist there", createTopic, `TOPIC_NOT_EXIST`),
 
-	newPhrase("the disk is full", `no space left on device`, `disk quota exceeded`),
-	newPhrase("the disk is read-only", `read-only file system`),
-	newPhrase("the disk reports an I/O error", `input/output error`),
+	newPhrase("the disk is full", "", `no space left on device`, `disk quota exceeded`, `no space left for .*`,
+		`\d+ bytes (above the reserve are )?free on the disk of .*`),
+	newPhrase("the store has reached max_bytes, and $1", "", `limit of \d+ bytes reached for .* \(\d+ used\) and (.*)`),
+	newPhrase("the disk is read-only", "", `read-only file system`),
+	newPhrase("the disk reports an I/O error", "", `input/output error`),
 }
 
 // address matches host:port inside a clause. A file with a line number is a whole clause, and does not match.
@@ -53,13 +65,36 @@ func knownCause(chain []string) (plain string, known bool) {
 		peer, named := lastPeer(chain)
 		return "the connection to " + peer + " was closed", named
 	}
-	for _, p := range phrases {
-		if p.clause.MatchString(clause) {
-			peer, _ := lastPeer(chain)
-			return p.clause.ReplaceAllString(clause, strings.ReplaceAll(p.plain, "PEER", peer)), true
+	p, clause := findPhrase(chain)
+	if p == nil {
+		return "", false
+	}
+	peer, _ := lastPeer(chain)
+	return p.clause.ReplaceAllString(clause, strings.ReplaceAll(p.plain, "PEER", peer)), true
+}
+
+// findPhrase returns the phrase that matches the last clause of a chain or else the last two, and the text that it matches.
+func findPhrase(chain []string) (*phrase, string) {
+	for n := 1; n <= min(2, len(chain)); n++ {
+		text := advice.ReplaceAllString(strings.Join(chain[len(chain)-n:], separator), "")
+		for i := range phrases {
+			if phrases[i].clause.MatchString(text) {
+				return &phrases[i], text
+			}
 		}
 	}
-	return "", false
+	return nil, ""
+}
+
+// Remedy returns what to do about a failed connection to an upstream, or "" if its chain of errors has no known cause.
+func Remedy(text string) string {
+	chain := clauses(text)
+	for i := range chain {
+		if p, _ := findPhrase(chain[:i+1]); p != nil {
+			return p.remedy
+		}
+	}
+	return ""
 }
 
 // lastPeer returns the innermost address in a chain, or "the server" if it names none.

@@ -36,6 +36,9 @@ func TestAChainOfErrorsBecomesItsPlainReason(t *testing.T) {
 		{"upstream unavailable: broker k:9092: EOF; check the port", "the connection to k:9092 was closed; check the port"},
 		{`broker k:9092 rejects the login with PLAIN: SASL_AUTHENTICATION_FAILED: "failed: wrong"`, "k:9092 rejects the login"},
 		{"write /data/x: no space left on device", "the disk is full"},
+		{"3788800 bytes free on the disk of /d, 4194304 are kept in reserve (log of 4776161 bytes)", "the disk is full"},
+		{"limit of 1000 bytes reached for /d (999 used) and nothing can be deleted", "the store has reached max_bytes, and nothing can be deleted"},
+		{connect + "the server rejects the connection: not authorized (0x87)", "hub:443 rejects the login"},
 		{"a: b: c: d: e", "d: e"},
 		{"a: b: it fails; do this: d: e", "b: it fails; do this"},
 		{strings.Repeat("ä", 401), strings.Repeat("ä", 400) + "..."},
@@ -43,6 +46,21 @@ func TestAChainOfErrorsBecomesItsPlainReason(t *testing.T) {
 		got := Problem{Cause: "it is offline: " + tt.chain, Role: "broker"}.Explain()
 		if got != (Explanation{"broker: it is offline: " + tt.want, tt.chain}) {
 			t.Errorf("got %+v, want %q", got, tt.want)
+		}
+	}
+}
+
+func TestTheRemedyFitsTheCause(t *testing.T) {
+	for chain, want := range map[string]string{
+		connect + "dial tcp 10.0.0.1:443: connect: connection refused":            checkLink,
+		connect + "dial tcp: lookup hub on [::1]:53: read: connection refused":    checkName,
+		connect + "the server rejects the connection: not authorized (0x87)":      checkLogin,
+		handshake + "certificate signed by unknown authority":                     checkAuthority,
+		"hub:80 responds with 502 Bad Gateway: dial tcp db:1: connection refused": "",
+		"publish to a/b: not authorized (0x87)":                                   "",
+	} {
+		if got := Remedy(chain); got != want {
+			t.Errorf("%s: got %q, want %q", chain, got, want)
 		}
 	}
 }

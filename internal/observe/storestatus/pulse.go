@@ -18,7 +18,7 @@ const (
 // The problems of a store that accepts no messages.
 var (
 	storeFull = health.Kind{Code: "store-full", Severity: health.Refusing,
-		Fix: "Free disk space, let the backlog drain, or raise store.max_bytes. Never delete files of the store."}
+		Fix: "Free disk space or let the backlog drain. If the disk has room, raise store.max_bytes. Never delete files of the store."}
 	storeUnwritable = health.Kind{Code: "store-unwritable", Severity: health.Refusing,
 		Fix: "Check the disk and its mount with dmesg. Sends resume when a test write succeeds."}
 	storeBroken = health.Kind{Code: "store-broken", Severity: health.Stuck, Fix: "Check the disk. Put back or mount the data directory if it is gone, or an empty store begins. Then restart."}
