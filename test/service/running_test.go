@@ -68,7 +68,7 @@ func testReload(h *host, _ format) {
 func testInstance(h *host, _ format) {
 	h.run("umask 077; mkdir -p /etc/credstore; cd /etc/credstore; echo sesame | tee sluice-core.admin sluice-plant.upstream")
 	h.startCore(`access: {authentication: true, admin: {user: edge, password: "${credential:sluice-core.admin}"}}`)
-	h.run(`sed 's,/lib/sluice,&-plant,; s,/run/sluice,&-plant,; s,sluice.upstream,sluice-plant.upstream,; s,# \(.*_key\),\1,' \
+	h.run(`sed 's,/lib/sluice,&-plant,; s,/run/sluice,&-plant,; s,sluice.upstream,sluice-plant.upstream,; s,# \(user:\|password:\),\1,' \
 		/etc/sluice/sluice.yaml >/etc/sluice/plant.yaml; systemctl start sluice@plant.socket`)
 	l := h.load("/run/sluice-plant/http.sock")
 	l.more()
