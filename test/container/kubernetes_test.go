@@ -91,11 +91,11 @@ func awaitCore(core []*pod) {
 	core[0].exec("sluice", "controller", "status")
 }
 
-// reloadConfigMap adds a lane, and waits until the sidecar has its upstream.
+// reloadConfigMap adds a route, and waits until the sidecar has its upstream.
 func reloadConfigMap(t *testing.T, app *pod, config string) {
 	t.Helper()
 	config = strings.Replace(config, "  upstreams:\n", "  upstreams:\n    added: {kind: rocketmq, namesrv: [127.0.0.1:1]}\n", 1)
-	config += "    - {topics: [unused], upstream: added}\n"
+	config += "  routes: [{topics: ['*'], upstream: core}, {topics: [unused], upstream: added}]\n"
 	app.project("/etc/sluice", map[string]string{"sluice.yaml": config}, 0o644)
 	app.child.Ready(func(context.Context) error {
 		if list := app.exec("sluice", "upstream", "list"); !strings.Contains(list, "added") {
