@@ -3,6 +3,7 @@ package forward
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -117,6 +118,21 @@ type Result struct {
 	SetAside int
 	// Remembered means that messages in flight behind a rejected one need not be sent again.
 	Remembered bool
+	// Blocked is set if the first message that is not accepted has been refused, and is not known to be at fault.
+	Blocked *Blockage
+}
+
+// A Blockage is a refused message that waits at the front of its source.
+type Blockage struct {
+	Offset int64
+	Since  time.Time // of its first refusal
+	Reason string    // the last response
+	// OthersPass means that other messages get through, so that it is rejected soon unless it gets through too.
+	OthersPass bool
+	// Exhausted means that no other message is left to try.
+	Exhausted bool
+	// Pause is the wait before the next attempt, in place of a growing back-off.
+	Pause time.Duration
 }
 
 // Wait returns r, so that a result that is already known can serve as a Pending.

@@ -27,6 +27,15 @@ type SuspectError struct {
 	Settings string // what to check if all messages fail
 	// Shared means that the cause may be the credentials, which the server can revoke at any time.
 	Shared bool
+	// Code is the protocol's number for the response. What is learned about one code says nothing about another.
+	Code int
+	// Definite means that the server finds fault with the request, and not with itself, so few repeats are worthwhile.
+	Definite bool
+	// Exact means that the protocol defines the response as being about this message. It needs no experiment if the same
+	// settings have delivered a message of its topic.
+	Exact bool
+	// PauseStated means that Err is a *BusyError whose pause the server has named.
+	PauseStated bool
 }
 
 func (e *SuspectError) Error() string { return e.Err.Error() }
