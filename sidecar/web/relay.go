@@ -1,11 +1,13 @@
 package web
 
 import (
-	"encoding/json"
+	"io"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -15,11 +17,7 @@ import (
 // relayKey is the ordering key of all relayed requests. Prometheus rejects samples that arrive out of order.
 const relayKey = "relay"
 
-var (
-	relayPrefix = regexp.MustCompile(`^(/[^/]*){4}`) // /v1/topics/{topic}/relay, however it is escaped
-	// noContentPath matches the write APIs of InfluxDB, Prometheus, Loki and VictoriaMetrics.
-	noContentPath = regexp.MustCompile(`/(write|write_lp|push|import)(/|$)`)
-)
+var relayPrefix = regexp.MustCompile(`^(/[^/]*){4}`) // /v1/topics/{topic}/relay, however it is escaped
 
 func (d *Door) mountRelay() {
 	const path = " /v1/topics/{topic}/relay"
@@ -66,17 +64,12 @@ func relayFormatOf(r *http.Request) (f format, err error) {
 func (p *submission) acknowledgeRelayed(stored []ingest.Stored) {
 	var o outcome
 	o.add(stored)
-	status, path, contentType := o.status(p.w), p.format.relayed.Path, p.r.Header.Get("Content-Type")
+	request := &httpapi.Request{URL: p.format.relayed.URL(url.URL{}), Header: p.r.Header}
+	ack := httpapi.Of(request).Acknowledge(request, o.status(p.w) == http.StatusAccepted)
 	bePatient(p.w)
-	switch {
-	case status == http.StatusOK && noContentPath.MatchString(path):
-		p.w.WriteHeader(http.StatusNoContent)
-	case strings.Contains(contentType, "protobuf"): // for OTLP, an empty message in the encoding of the request
-		p.w.Header().Set("Content-Type", "application/x-protobuf")
-		p.w.WriteHeader(status)
-	case strings.HasSuffix(path, "/_bulk"):
-		answer(p.w, status, json.RawMessage(`{"took":0,"errors":false,"items":[]}`))
-	default:
-		answer(p.w, status, struct{}{})
+	if ack.ContentType != "" {
+		p.w.Header().Set("Content-Type", ack.ContentType)
 	}
+	p.w.WriteHeader(ack.Status)
+	_, _ = io.WriteString(p.w, ack.Body) // fails when the client is gone
 }

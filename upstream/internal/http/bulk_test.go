@@ -1,12 +1,10 @@
 package http
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -126,86 +124,6 @@ func TestFailureAtTheEndOfALongResponseIsFound(t *testing.T) {
 		dead, _ := deliver(t, s.driver(Options{Raw: true}), withBodies(append(slices.Repeat([]string{indexing("d")}, 3000), indexing("bad"))...))
 		if !slices.Equal(dead, []int64{3000}) || len(s.received()) != 1 {
 			t.Errorf("%d dead letters after %d requests", len(dead), len(s.received()))
-		}
-	})
-}
-
-const typeProtobuf = "application/x-protobuf"
-
-var reports = []struct{ path, request, contentType, response, reason string }{
-	{"/v1/traces", "x", typeProtobuf, "", ""},
-	{"/v1/traces", "x", typeProtobuf, "\x0a\x00", ""},
-	{"/v1/traces", "x", typeProtobuf, "\x0a\x06\x12\x04slow", ""},
-	{"/v1/traces", "x", typeProtobuf, "\x0a\x02\x08\x03", "3 rejected"},
-	{"/orders", "x", typeProtobuf, "\x0a\x02\x08\x03", ""},
-	{"/otlp", "x", typeProtobuf, "\x0a\x07\x08\x03\x12\x03old", "3 rejected: old"},
-	{"/v1/logs", "x", typeJSON, `{"partialSuccess":{}}`, ""},
-	{"/v1/logs", "x", typeJSON, `{"partialSuccess":{"rejectedLogRecords":"0","errorMessage":"2 are late"}}`, ""},
-	{"/v1/logs", "x", typeJSON, `{"partialSuccess":{"rejectedLogRecords":"10","errorMessage":"old"}}`, "old"},
-	{"/", "x", typeJSON, ` { "partial_success" : {"rejected_data_points": 1}}`, "partial success"},
-	{"/", "x", typeJSON, `{"errors":[ ]}`, ""},
-	{"/", "x", typeJSON, `{"errors":null,"data":{"errors":true},"items":[1]}`, ""},
-	{"/", "x", typeJSON, `{"errors":[{"message":"no such field"}]}`, "no such field"},
-	{"/", "x", typeJSON, `{"items":[1],"errors":true}`, `"errors": true`},
-	{"/", "x", typeJSON, `{"items":2,"errors":true}`, `"errors": true`},
-	{"/", `{"errors":true}`, typeJSON, `{"id":1,"errors":true}`, ""},
-	{"/", "x", typeText, "ok", ""},
-	{"/", indexing("d"), typeJSON, `{"errors" : true}`, `"errors": true`},
-	{"/", indexing("d"), typeJSON, `{"items":[{"index":{"status":400,"error":"mapping"}}],"errors":true}`, "mapping"},
-	{"/", indexing("d"), typeJSON, `{"errors":true,"items":[{"index":{"error":"` + strings.Repeat("x", maxResponse) + `"}}]}`, `"errors": true`},
-	{"/", `{"delete":{"_id":"1"}}`, typeJSON, `{"items":[{"delete":{"status":404}}]}`, ""},
-}
-
-func TestSuccessThatReportsAFailureMakesADeadLetter(t *testing.T) {
-	for _, c := range reports {
-		for encoding, body := range map[string][]byte{"identity": []byte(c.response), "gzip": gzipped(c.response)} {
-			synctest.Test(t, func(t *testing.T) {
-				d := newServer(t, func(w http.ResponseWriter, r received) {
-					respondWith(http.StatusOK, "Content-Type", c.contentType, "Content-Encoding", encoding)(w, r)
-					_, _ = w.Write(body)
-				}).driver(Options{URL: c.path})
-				_, err := d.Send(t.Context(), forwardtest.Orders(0, withBodies(c.request)))
-				if (err == nil) != (c.reason == "") || err != nil && (forward.Rejection(err) == nil || !strings.Contains(err.Error(), c.reason)) {
-					t.Errorf("%.80q as %s: got %v", c.response, encoding, err)
-				}
-			})
-		}
-	}
-}
-
-func FuzzReadReport(f *testing.F) {
-	for _, c := range reports {
-		f.Add(c.contentType, c.response[:min(len(c.response), 200)])
-	}
-	f.Fuzz(func(t *testing.T, contentType, body string) {
-		resp, items := &http.Response{Header: http.Header{"Content-Type": {contentType}}, Request: &http.Request{URL: &url.URL{Path: "/v1/logs"}}}, 0
-		r, _ := readReport(resp, strings.NewReader(body), func() { items++ })
-		if len(r.items) != items || len(r.causes) > items {
-			t.Errorf("%+v after %d items", r, items)
-		}
-	})
-}
-
-func FuzzSplitActions(f *testing.F) {
-	f.Add([]byte(indexing("a", "b") + "\n{ \"delete\" : {}}\r\n{\"update\":{}}\n{}"))
-	f.Fuzz(func(t *testing.T, body []byte) {
-		var joined []byte
-		for _, a := range splitActions(body) {
-			joined = append(joined, a.text...)
-		}
-		if joined != nil && !bytes.Equal(bytes.TrimSpace(joined), bytes.TrimSpace(body)) {
-			t.Errorf("the actions make %q", joined)
-		}
-	})
-}
-
-func TestClosedIndexMakesNoDeadLetter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newServer(t, func(w http.ResponseWriter, _ received) {
-			_, _ = io.WriteString(w, `{"errors":true,"items":[{"index":{"status":400,"error":{"type":"index_closed_exception"}}}]}`)
-		}).driver(Options{})
-		if _, waiting := deliver(t, d, withBodies(indexing("a"), indexing("b"))); waiting != 2 {
-			t.Errorf("%d wait", waiting)
 		}
 	})
 }

@@ -4,53 +4,88 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
-// A verdict is what a response says about the messages of a request.
-type verdict int
-
+// What to check if all messages fail.
 const (
-	stored verdict = iota
-	unknown
-	refused  // not stored, for a cause other than the messages
-	tooLarge // not stored, because of their size
-	suspect  // not stored, because of a message or of the configuration
+	formatSettings = "url, format, content_encoding and headers"
+	accessSettings = "the credentials and url"
+	relaySettings  = "the credentials, url, and the path that the producer adds"
+	indexSettings  = "the index, its blocks and the user's rights"
 )
 
-// verdictOf follows RFC 9110, section 15. A status that is about the media type is suspect only if the message has
-// chosen that.
-func verdictOf(r *response, ownType bool) verdict {
-	switch s := r.status; {
-	case r.ok():
-		return stored
-	case s == http.StatusInternalServerError && strings.HasSuffix(r.text, ": too old sample"):
-		return suspect // Prometheus 2.42 responds so in place of 400, at every attempt
-	case s == http.StatusFound, s == http.StatusSeeOther, s >= http.StatusInternalServerError:
-		return unknown // a server may redirect to the result of a request
-	case r.header["Retry-After"] != nil, r.needsTLS:
-		return refused
-	case s == http.StatusRequestEntityTooLarge:
-		return tooLarge
-	case s == http.StatusBadRequest, s == http.StatusUnprocessableEntity, s == http.StatusRequestURITooLong, s == http.StatusRequestHeaderFieldsTooLarge,
-		!r.fromInput() && (r.aboutURL() || s == http.StatusConflict),
-		ownType && (s == http.StatusUnsupportedMediaType || s == http.StatusNotAcceptable):
-		return suspect
+// classify returns the error for a response that confirms no delivery: an outage, a *forward.RejectedError or a
+// *forward.SuspectError. 414 and 431 are only suspect, because url or headers can cause them for all messages.
+func classify(r *response, settings string) error {
+	switch {
+	case r.isOutage():
+		return withPause(r)
+	case r.tooLarge():
+		return &forward.RejectedError{Reason: r.text}
 	}
-	return refused
+	definite := r.status/100 == 4 && !r.asksForPause()
+	return &forward.SuspectError{
+		Err: withPause(r), Settings: settings, Code: r.status,
+		Definite: definite, Exact: definite && r.invalidData, PauseStated: retryAfter(r.header, time.Now()) > 0,
+	}
+}
+
+// isOutage reports whether a response is about the way to the server, the login, or the state of a sidecar's input.
+func (r *response) isOutage() bool {
+	switch r.status {
+	case http.StatusUnauthorized, http.StatusProxyAuthRequired, http.StatusNetworkAuthenticationRequired, http.StatusRequestTimeout,
+		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	return r.status/100 == 3 || r.fromInput() && (r.status == http.StatusConflict || r.asksForPause())
+}
+
+func (r *response) asksForPause() bool {
+	return r.status == http.StatusTooManyRequests || r.header["Retry-After"] != nil
+}
+
+func (r *response) tooLarge() bool {
+	return r.status == http.StatusRequestEntityTooLarge && !r.asksForPause()
+}
+
+// storedNothing reports whether an error response rules out that any part of the request is stored.
+func (r *request) storedNothing(resp *response) bool {
+	input := r.d.url.Input || resp.fromInput()
+	switch resp.status {
+	case http.StatusFound, http.StatusSeeOther: // a server may redirect to the result of a request
+		return false
+	case http.StatusUnauthorized, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired, http.StatusGone,
+		http.StatusRequestEntityTooLarge, http.StatusRequestURITooLong, http.StatusUnsupportedMediaType, http.StatusRequestHeaderFieldsTooLarge:
+		return true // the content was not processed (RFC 9110, section 15.5)
+	case http.StatusServiceUnavailable: // a quota; a sidecar's input also responds so if it may have stored the messages
+		return resp.asksForPause() && !input && r.hasOneRecord()
+	}
+	return resp.status/100 == 3 || resp.status/100 == 4 && (input || r.hasOneRecord())
+}
+
+func (r *request) hasOneRecord() bool {
+	return len(r.sentSlots()) == 1 && r.target == "" && !r.d.client.asReceived(r.call).MayHaveSeveralRecords()
 }
 
 func (r *response) aboutURL() bool {
 	return r.status == http.StatusForbidden || r.status == http.StatusNotFound || r.status == http.StatusGone
 }
 
+// wantsOnlyData reports whether a response to gap records finds fault with their content, or comes from a sidecar's relay.
+func (r *response) wantsOnlyData() bool {
+	if r.aboutURL() {
+		return r.fromInput() && r.status == http.StatusForbidden
+	}
+	return r.status < http.StatusInternalServerError && !r.isOutage() && !r.asksForPause() && !r.tooLarge()
+}
+
 // withPause returns err as a *forward.BusyError if it is a response that asks for a pause.
 func withPause(err error) error {
 	r, ok := errors.AsType[*response](err)
-	if !ok {
+	if !ok || forward.RetryAfter(err) > 0 {
 		return err
 	}
 	pause := retryAfter(r.header, time.Now())

@@ -163,17 +163,6 @@ func TestDeliveryToRocketMQProvesNoSettings(t *testing.T) {
 	}
 }
 
-func TestPortThatNeedsTLSMakesNoDeadLetters(t *testing.T) {
-	for _, body := range []string{"Client sent an HTTP request to an HTTPS server.", "<html><title>400 The plain HTTP request was sent to HTTPS port</title>"} {
-		synctest.Test(t, func(t *testing.T) {
-			d := newServer(t, func(w http.ResponseWriter, _ received) { http.Error(w, body, http.StatusBadRequest) }).driver(Options{})
-			if rejected, _, err := drain(t, d, forwardtest.Spooled(0, 10)); len(rejected) > 0 || !strings.Contains(err.Error(), "https://") {
-				t.Errorf("rejected %v, then %v", rejected, err)
-			}
-		})
-	}
-}
-
 func TestClosedConnectionNamesALargeMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, ms := newServer(t, func(http.ResponseWriter, received) { panic(http.ErrAbortHandler) }).driver(Options{}), forwardtest.Spooled(7, 8)

@@ -11,19 +11,16 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/net/link"
 )
 
 const maxRedirects = 3
-
-// plainToTLSPort matches what Go's server and nginx respond to a request without TLS.
-var plainToTLSPort = regexp.MustCompile(`HTTP request (was sent to|to an) HTTPS`)
 
 // A client makes requests with the configured credentials and headers, to the configured server only.
 type client struct {
@@ -98,15 +95,28 @@ type call struct {
 	header http.Header
 	body   []byte
 	before func(*conn) // if not nil, runs before the request is written
+
+	api        *httpapi.API // reads a 2xx response; nil if the call has no messages
+	redirected bool
 }
 
 // A response is also the error of a call that has failed with it.
 type response struct {
-	status   int
-	header   http.Header
-	text     string // safe to show
-	needsTLS bool   // the port speaks only HTTPS
-	report
+	status int
+	header http.Header
+	text   string // safe to show
+
+	redirected     bool
+	cutOff         bool // its body is incomplete
+	invalidData    bool // the protocol defines it as being about the messages
+	httpapi.Report      // of a 2xx response
+}
+
+// but returns the response with a clause that says why it is no success.
+func (r *response) but(clause string) *response {
+	failure := *r
+	failure.text += ", but " + clause
+	return &failure
 }
 
 func (r *response) Error() string { return r.text }
@@ -127,7 +137,7 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		if call.before != nil {
 			call.before(conn)
 		}
-		resp, err := conn.exchange(ctx, c.newRequest(call))
+		resp, err := conn.exchange(ctx, c.newRequest(call), call)
 		if err == nil && resp.StatusCode == http.StatusUnauthorized {
 			conn.close() // the next attempt must dial, which the Link slows down
 		}
@@ -138,9 +148,9 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		next, err := resp.Location()
 		keepsMethod := resp.StatusCode == http.StatusTemporaryRedirect || resp.StatusCode == http.StatusPermanentRedirect
 		if err != nil || !keepsMethod || !c.url.Has(next) || sent > maxRedirects {
-			return c.finish(resp, next), sent, nil
+			return c.finish(call, resp, next), sent, nil
 		}
-		call.url = next
+		call.url, call.redirected = next, true
 	}
 }
 
@@ -152,17 +162,23 @@ func (c *client) serverResponds(ctx context.Context, host string) bool {
 	}
 	defer c.pool.put(conn)
 	defer conn.close() // servers allow a new connection a longer idle time
-	_, err = conn.exchange(ctx, &http.Request{Method: http.MethodOptions, URL: &url.URL{Host: host, Opaque: "*"}, Host: c.headers.Get("Host")})
+	_, err = conn.exchange(ctx, &http.Request{Method: http.MethodOptions, URL: &url.URL{Host: host, Opaque: "*"}, Host: c.headers.Get("Host")}, call{})
 	return err == nil
 }
 
-func (c *client) newRequest(call call) *http.Request {
+// asReceived returns a call with the configured headers.
+func (c *client) asReceived(call call) *httpapi.Request {
 	header := http.Header{"User-Agent": {"sluice"}}
 	maps.Copy(header, call.header)
 	maps.Copy(header, c.headers)
 	if call.header[httpforward.HeaderTicket] != nil { // the format is not the configured one
 		header["Content-Type"] = call.header["Content-Type"]
 	}
+	return &httpapi.Request{URL: call.url, Header: header, Body: call.body}
+}
+
+func (c *client) newRequest(call call) *http.Request {
+	header := c.asReceived(call).Header
 	req := &http.Request{Method: call.method, URL: call.url, Host: header.Get("Host"), Header: header, ContentLength: int64(len(call.body))}
 	if len(call.body) > 0 {
 		req.Body = io.NopCloser(bytes.NewReader(call.body))
@@ -171,8 +187,13 @@ func (c *client) newRequest(call call) *http.Request {
 }
 
 // finish describes a response, and tells the Link whether the credentials work. location may be nil.
-func (c *client) finish(resp *reply, location *url.URL) *response {
-	r, body := &response{status: resp.StatusCode, header: resp.Header, report: resp.report}, resp.start
+func (c *client) finish(call call, resp *reply, location *url.URL) *response {
+	r := &response{status: resp.StatusCode, header: resp.Header, redirected: call.redirected, cutOff: resp.broken, Report: resp.report}
+	if r.fromInput() { // it stores the requests of every API in the same way
+		r.Outcome, r.invalidData = httpapi.Confirmed, r.status == http.StatusBadRequest
+	} else if call.api != nil && !call.redirected {
+		r.invalidData = call.api.MeansInvalidData(r.status, r.header)
+	}
 	r.text = strings.TrimSpace(fmt.Sprintf("%s responds with %d %s", c.pool.address, r.status, http.StatusText(r.status)))
 	switch {
 	case r.ok():
@@ -180,19 +201,14 @@ func (c *client) finish(resp *reply, location *url.URL) *response {
 	case r.status < http.StatusBadRequest && location != nil: // its path and query may repeat the secrets of ours
 		r.text += fmt.Sprintf(" to a path at %s, which is not followed; if that is no login page, set url to the new address",
 			c.printable(location.Scheme+"://"+location.Host))
-	case r.status == http.StatusBadRequest && c.pool.tls == nil && plainToTLSPort.Match(body):
-		r.needsTLS = true
-		r.text += ": the port needs TLS; begin url with https://"
-	case len(body) > 0 && !isHTML(r.header):
-		r.text += ": " + c.printable(string(body))
+	default:
+		r.text = strings.TrimSuffix(r.text+": "+c.printable(httpapi.Text(r.header, resp.start)), ": ")
 	}
 	if r.status == http.StatusUnauthorized {
 		c.pool.link.Revoked(c.pool.address, r)
 	}
 	return r
 }
-
-func isHTML(h http.Header) bool { return strings.HasPrefix(h.Get("Content-Type"), "text/html") }
 
 // printable returns the start of a text from the server, on one line and without secrets.
 func (c *client) printable(text string) string {

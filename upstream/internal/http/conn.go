@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/net/link"
 )
 
@@ -83,13 +84,13 @@ func (c *conn) close() {
 // A reply is a response whose body has been read.
 type reply struct {
 	*http.Response
-	start  []byte // of the body of a failure
-	report report // in the body of a success
-	broken bool   // reading the body has failed
+	start  []byte         // of the body of a failure
+	report httpapi.Report // in the body of a success
+	broken bool           // reading the body has failed
 }
 
 // exchange writes a request and returns its response. It closes the connection unless that can carry another request.
-func (c *conn) exchange(ctx context.Context, req *http.Request) (*reply, error) {
+func (c *conn) exchange(ctx context.Context, req *http.Request, call call) (*reply, error) {
 	const headerBytes = 1 << 10
 	began, size := time.Now(), int(req.ContentLength)+headerBytes
 	c.meter.Begin(size)
@@ -98,7 +99,7 @@ func (c *conn) exchange(ctx context.Context, req *http.Request) (*reply, error) 
 	written := make(chan error, 1)
 	go func() { written <- req.Write(c.socket) }()
 
-	resp, err := c.readResponse(req)
+	r, err := c.readReply(req, call)
 	if err != nil {
 		c.close()
 		<-written //nolint:errcheck // its error follows from the close
@@ -107,8 +108,7 @@ func (c *conn) exchange(ctx context.Context, req *http.Request) (*reply, error) 
 		}
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	c.meter.Answered()
-	r := c.readBody(resp)
+	resp := r.Response
 	_, bodyErr := io.Copy(io.Discard, resp.Body)
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		defer time.AfterFunc(writeGrace, c.close).Stop()
@@ -121,23 +121,34 @@ func (c *conn) exchange(ctx context.Context, req *http.Request) (*reply, error) 
 	return r, nil
 }
 
-// readBody reads what matters of a body. The status stands even if that fails.
-func (c *conn) readBody(resp *http.Response) *reply {
-	r, body := &reply{Response: resp}, &io.LimitedReader{R: resp.Body, N: maxResponse}
-	var err error
+// readReply reads a response and what matters of its body. The status stands even if the body is incomplete, unless
+// this side has given up on a confirmation.
+func (c *conn) readReply(req *http.Request, call call) (*reply, error) {
+	resp, err := c.readResponse(req)
+	if err != nil {
+		return nil, err
+	}
+	c.meter.Answered()
+	r, body := &reply{Response: resp}, &responseBody{in: resp.Body, left: maxResponse}
 	if resp.Header.Get("Content-Encoding") == "gzip" && resp.ContentLength != 0 { // a configured header may ask for it
-		body.R, err = gzip.NewReader(resp.Body)
+		body.in, body.err = gzip.NewReader(resp.Body)
+	}
+	progress := func() {
+		c.limit.N, body.left = maxResponse, maxResponse
+		c.meter.Answered()
 	}
 	switch {
-	case err != nil:
-	case resp.StatusCode < http.StatusMultipleChoices:
-		r.report, err = readReport(resp, body, func() { c.limit.N, body.N = maxResponse, maxResponse })
-	default:
-		r.start, err = io.ReadAll(io.LimitReader(body, keptBody))
+	case resp.StatusCode >= http.StatusMultipleChoices:
+		r.start, _ = io.ReadAll(io.LimitReader(body, keptBody)) // body keeps the error
+	case call.api != nil:
+		r.report = call.api.Confirm(&httpapi.Request{URL: req.URL, Header: req.Header, Body: call.body},
+			httpapi.Response{Status: resp.StatusCode, Header: resp.Header, Body: body, Progress: progress, Redirected: call.redirected})
+		if r.report.Outcome == httpapi.Unconfirmed && body.broken() && !c.meter.Connected() {
+			return nil, body.err
+		}
 	}
-	r.broken = err != nil
-	r.report.cutOff = r.broken && c.limit.N > 0 && body.N > 0 // the next response would pass the limit too
-	return r
+	r.broken = body.broken()
+	return r, nil
 }
 
 // readResponse skips interim responses.

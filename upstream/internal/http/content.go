@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -61,7 +62,7 @@ func rawType(m *message.Message) string {
 		return ""
 	case !bytes.HasPrefix(text, []byte("{")) && !strings.Contains(declared, "json"):
 		return cmp.Or(declared, typeText)
-	case bytes.IndexByte(text, '\n') >= 0 && len(splitActions(text)) > 1: // see remainder
+	case bytes.IndexByte(text, '\n') >= 0 && len(httpapi.SplitActions(text)) > 1: // see remainder
 		return ""
 	}
 	return typeLines

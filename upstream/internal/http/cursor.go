@@ -13,6 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 )
 
@@ -56,7 +57,7 @@ func (d *Driver) openCursor(ctx context.Context, source string) (forward.Cursor,
 			d.AuditNow()
 		}
 		return c, err
-	case r.ok() && !isHTML(r.header), r.status == http.StatusMethodNotAllowed, r.status == http.StatusNotImplemented:
+	case r.ok() && !httpapi.IsHTML(r.header), r.status == http.StatusMethodNotAllowed, r.status == http.StatusNotImplemented:
 		if d.input.plainUntil.IsZero() {
 			d.o.Logger.Warn("the HTTP input keeps no cursors; delivering at least once until it is upgraded, or its proxy passes OPTIONS")
 		}

@@ -2,7 +2,7 @@
 // message once (cursor.go). Any other server receives at least once.
 //
 //	publisher.go ─▶ encode.go ─▶ client.go ─▶ pool.go ─▶ link
-//	     └─ classify.go, limits.go; for failures in a 2xx response, report.go, bulk.go and portal.go
+//	     └─ request.go ─▶ classify.go, limits.go; for a 2xx response, package httpapi, bulk.go and portal.go
 //
 // Each source has one request in flight. All locks but a source's State are leaves.
 package http
@@ -59,7 +59,7 @@ type Driver struct {
 	input      inputState
 	verified   verification
 	pages      pageHistory
-	remainders sync.Map // the last *remainder of a forward.Source
+	remainders sync.Map // the []*remainder of a forward.Source
 }
 
 // New returns a Driver. It opens no connection.

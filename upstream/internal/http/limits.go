@@ -20,16 +20,20 @@ func (l *sizeLimit) get() int {
 	return l.bytes
 }
 
-// record takes the verdict on a request into account. The limit grows slowly, because each failure wastes a request.
-func (l *sizeLimit) record(v verdict, messages, bytes int) {
+// grow follows a delivery. The limit grows slowly, because each failure wastes a request.
+func (l *sizeLimit) grow() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch {
-	case v == stored:
-		l.bytes = min(l.bytes+l.bytes/64+1, l.configured)
-	case v == tooLarge && messages > 1:
+	l.bytes = min(l.bytes+l.bytes/64+1, l.configured)
+}
+
+// exceeded follows a request that was too large.
+func (l *sizeLimit) exceeded(messages, bytes int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if messages > 1 {
 		l.bytes = min(l.bytes, bytes/2)
-	case v == tooLarge: // that message may have caused the earlier failures
+	} else { // that message may have caused the earlier failures
 		l.bytes = l.configured
 	}
 }

@@ -6,10 +6,12 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 )
 
-// This file tells a delivery from the login page of a captive portal, which also has status 200. An API never responds
-// with a web page, but a webhook may. Its pages are therefore doubted only if it has responded without one too.
+// This file tells a delivery from the login page of a portal or a proxy, which also has status 200. An API never responds
+// with a web page, but a webhook may. Its pages are therefore doubted only after a redirect, or if it has responded
+// without one too.
 
 // A pageHistory has how a webhook has acknowledged messages since the driver was made.
 type pageHistory struct {
@@ -21,22 +23,27 @@ type pageHistory struct {
 // checkPage returns an error if a 2xx response is a web page that the right server would not send.
 func (r *request) checkPage(resp *response) error {
 	const advice = "check url, and whether the network or a proxy wants a login"
-	d, source := r.d, r.t.Source
+	d, source, page := r.d, r.t.Source, resp.Outcome == httpapi.WebPage
+	refuse := func(detail string) error {
+		return fmt.Errorf("%w, but with a web page (%.80q)%s", resp, d.client.printable(resp.Reason), detail)
+	}
 	switch {
-	case r.ticketed, strings.Contains(r.call.header.Get("Content-Type"), "form"):
-	case d.o.Raw || r.target != "":
-		if resp.page {
-			return fmt.Errorf("%w, but with a web page; %s", resp, advice)
+	case page && resp.redirected:
+		return refuse(" after a redirect; check the credentials, and if that is no login page, set url to the new address")
+	case r.ticketed, r.call.api == httpapi.Other && strings.Contains(r.call.header.Get("Content-Type"), "form"):
+	case d.o.Raw || r.target != "" || r.call.api != httpapi.Other:
+		if page {
+			return refuse("; " + advice)
 		}
-	case d.url.Server.TLS, d.url.PerMessage: // no portal can respond, or the responses are not comparable
-	case !resp.page && isHTML(resp.header) && resp.cutOff: // it may have been one
-	case !resp.page:
+	case d.url.PerMessage: // the responses are not comparable
+	case !page && httpapi.IsHTML(resp.header) && resp.cutOff: // it may have been one
+	case !page:
 		for _, lost := range d.pages.distrust(source.Topic) {
 			d.o.Logger.Warn("earlier responses were web pages, so a network's login page may have taken messages", "topic", source.Topic)
 			d.Ledger().Report(lost.Source, lost.From, lost.To, forward.CauseUpstreamLost)
 		}
 	case !d.pages.accept(forward.Range{Source: source, From: r.slots[0].Offset, To: r.slots[len(r.slots)-1].Offset + 1}):
-		return fmt.Errorf("%w, but with a web page, unlike before; %s; if the server has changed, restart the sidecar", resp, advice)
+		return refuse(", unlike before; " + advice + "; if the server has changed, restart the sidecar")
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -88,6 +89,8 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forwa
 		r.call.header.Set(httpforward.HeaderSource, url.QueryEscape(source))
 		r.call.header.Set(httpforward.HeaderTicket, strconv.FormatInt(st.Ticket, 10))
 	}
+	r.call.api = httpapi.Of(d.client.asReceived(r.call))
+	r.call.api.Prepare(r.call.url)
 	r.key = idempotencyKey(source, ms[:n], &r.call)
 	key := r.key
 	if r.resume() {
@@ -130,11 +133,10 @@ func (r *request) fillSingle(m *message.Message) (err error) {
 	}
 	r.target = relayTarget(m)
 	encoded := r.call.header["Content-Encoding"] != nil
-	if r.d.o.Raw && r.target == "" && !encoded && actionLine.Match(m.Body) {
+	if r.d.o.Raw && r.target == "" && !encoded && httpapi.BeginsWithAction(m.Body) {
 		r.call.body = appendRaw(nil, m.Body)
 		r.call.header.Set("Content-Type", typeLines)
 	}
-	r.ownType = r.target != "" || encoded || r.call.header.Get("Content-Type") != typeJSON && r.d.client.headers["Content-Type"] == nil
 	return nil
 }
 
@@ -158,7 +160,7 @@ func (r *request) fillLines(ms []message.Message) (n int, err error) {
 		case n == 0 && (err != nil || contentType == ""):
 			return 0, err
 		case n == 0:
-			c.url, r.ownType = u, contentType != typeLines && r.d.client.headers["Content-Type"] == nil
+			c.url = u
 			c.header.Set("Content-Type", contentType)
 		case err != nil || *u != *c.url || contentType != c.header.Get("Content-Type") || len(c.body)+len(m.Body) > limit:
 			return n, nil //nolint:nilerr // the message is rejected when it is the first

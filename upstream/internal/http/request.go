@@ -2,11 +2,10 @@ package http
 
 import (
 	"fmt"
-	"net/http"
-	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 )
 
 // largeBody is a size from which a server may close the connection in place of a 413.
@@ -19,7 +18,6 @@ type request struct {
 	slots      []forward.Slot
 	plainBytes int        // of the body before compression
 	ticketed   bool       // it moves a cursor
-	ownType    bool       // the body has chosen a media type that a server for JSON rejects
 	triedAt    time.Time  // when a trial has written it
 	target     string     // see relayTarget; empty unless it replays a request
 	key        string     // of idempotency, before resume
@@ -39,9 +37,9 @@ func (r *request) sentSlots() (sent []*forward.Slot) {
 // mark gives the messages in the body one outcome.
 func (r *request) mark(status forward.Status) {
 	switch {
-	case r.rest == nil:
 	case status == forward.Stored:
-		r.d.remainders.Delete(r.t.Source)
+		r.setRemainder(nil)
+	case r.rest == nil:
 	case status == forward.Unknown:
 		r.rest.certain = false
 	default:
@@ -86,7 +84,7 @@ func (r *request) Send() (n int, err error) {
 		return len(r.slots), err
 	}
 	if len(r.call.body) > largeBody {
-		d.size.record(tooLarge, len(r.slots), r.plainBytes)
+		d.size.exceeded(len(r.slots), r.plainBytes)
 		err = fmt.Errorf("%w, after %d bytes from offset %d of %s", err, len(r.call.body), r.slots[0].Offset, r.t.Source.Topic)
 	}
 	return len(r.slots), &forward.ClosedError{Err: err, After: time.Since(r.triedAt), Tried: !r.triedAt.IsZero() && d.client.serverResponds(r.ctx, r.call.url.Host)}
@@ -104,43 +102,49 @@ func (r *request) stayIdle(c *conn) {
 
 // judge completes the slots, and returns the error that ends the batch, or nil.
 func (r *request) judge(resp *response) error {
-	d := r.d
-	v := verdictOf(resp, r.ownType)
-	d.size.record(v, len(r.slots), r.plainBytes)
-	r.mark(forward.Refused)
-	if len(r.slots) > 1 && strings.Contains(resp.text, "partial write") { // InfluxDB has stored the good lines
-		r.mark(forward.Unknown)
+	if !resp.ok() {
+		return r.judgeFailure(resp)
 	}
-	switch {
-	case v == stored:
-		d.verified.record(nil)
-		if !r.ticketed && (resp.failure != "" || resp.cutOff || resp.items != nil) {
-			return r.judgeReport(resp)
-		}
+	r.d.size.grow()
+	r.d.verified.record(nil)
+	switch resp.Outcome {
+	case httpapi.Confirmed, httpapi.WebPage: // checkPage has accepted it
 		r.mark(forward.Stored)
 		return nil
-	case resp.status == http.StatusServiceUnavailable && resp.header["Retry-After"] != nil && !d.url.Input && !resp.fromInput():
-		return resp // a quota; a sidecar's input also responds so if it may have stored the messages
-	case v == unknown:
-		r.mark(forward.Unknown)
-		return resp
-	case r.target != "" && (v == suspect && resp.aboutURL() || resp.status == http.StatusMethodNotAllowed):
-		return &forward.SuspectError{Err: resp, Shared: true, Settings: "the credentials, url, and the path that the producer adds"}
-	case r.hasGapRecords() && !d.url.Input && (v == suspect && !resp.aboutURL() || resp.fromInput() && resp.status == http.StatusForbidden):
-		return forward.ErrUnwanted // as at another sidecar's relay path
-	case v == refused:
-		return resp
-	case r.target != "": // the producer has chosen the whole request, and would not repeat it either
-		r.slots[0].Err = &forward.RejectedError{Reason: resp.text}
-		return r.slots[0].Err
-	case v == tooLarge:
-		return &forward.RejectedError{Reason: resp.text}
-	case resp.status == http.StatusForbidden:
-		return &forward.SuspectError{Err: resp, Shared: true, Settings: "the credentials and url"}
-	case resp.aboutURL() && !d.url.PerMessage: // no message can be at fault
-		return resp
+	case httpapi.Itemized:
+		return r.judgeItems(resp)
 	}
-	return &forward.SuspectError{Err: resp, Settings: "url, format, content_encoding and headers"}
+	r.mark(forward.Unknown)
+	resp = resp.but(r.d.client.printable(resp.Reason))
+	if resp.Outcome == httpapi.PartlyRejected {
+		return &forward.RejectedError{Reason: resp.text + replayWarning}
+	}
+	return r.refusal(resp)
+}
+
+func (r *request) judgeFailure(resp *response) error {
+	if r.storedNothing(resp) {
+		r.mark(forward.Refused)
+	} else {
+		r.mark(forward.Unknown)
+	}
+	if resp.tooLarge() {
+		r.d.size.exceeded(len(r.slots), r.plainBytes)
+	}
+	return r.refusal(resp)
+}
+
+// refusal returns the error for a response that concerns the whole request.
+func (r *request) refusal(resp *response) error {
+	switch {
+	case r.hasGapRecords() && !r.d.url.Input && resp.wantsOnlyData():
+		return forward.ErrUnwanted
+	case r.target != "":
+		return classify(resp, relaySettings)
+	case resp.aboutURL():
+		return classify(resp, accessSettings)
+	}
+	return classify(resp, formatSettings)
 }
 
 // Wait implements forward.Request. Send has the response.

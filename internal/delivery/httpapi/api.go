@@ -1,0 +1,118 @@
+// Package httpapi knows the write APIs of HTTP servers. Each has one file, which says how to recognize its requests,
+// how the relay responds to its clients, and which response confirms a delivery. Nothing depends on an error's text.
+package httpapi
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"net/http"
+	"net/url"
+)
+
+// An API is one kind of write request.
+type API struct {
+	recognizes  func(*Request) bool
+	acknowledge func(*Request) Acknowledgement
+	confirm     func(*Request, *Response) Report
+	prepare     func(*url.URL)                            // optional; see Prepare
+	invalid     func(status int, header http.Header) bool // optional; see MeansInvalidData
+}
+
+// Of returns the API of a request, which is Other if no specific one fits.
+func Of(r *Request) *API {
+	for _, api := range [...]*API{bulk, loki, otlp, remoteWrite2, remoteWrite1, influxDB} {
+		if api.recognizes(r) {
+			return api
+		}
+	}
+	return Other
+}
+
+// An Acknowledgement is the response that a client expects after a success.
+type Acknowledgement struct {
+	Status            int
+	ContentType, Body string
+}
+
+// Acknowledge returns the relay's response to a stored request. pending means that the request is not durable yet.
+func (a *API) Acknowledge(r *Request, pending bool) Acknowledgement {
+	ack := a.acknowledge(r)
+	if !pending {
+		return ack
+	}
+	if ack.Status == http.StatusNoContent {
+		ack = acknowledgeOTLP(r)
+	}
+	ack.Status = http.StatusAccepted
+	return ack
+}
+
+// Prepare changes a request's URL if its response could otherwise not be matched to it.
+func (a *API) Prepare(u *url.URL) {
+	if a.prepare != nil {
+		a.prepare(u)
+	}
+}
+
+// MeansInvalidData reports whether the API defines an error response as being about the data of its request.
+func (a *API) MeansInvalidData(status int, header http.Header) bool {
+	return a.invalid != nil && a.invalid(status, header)
+}
+
+// A Response is a 2xx response whose body has not been read.
+type Response struct {
+	Status int
+	Header http.Header
+	// Body is decoded and bounded. If it is incomplete, it keeps returning an error other than io.EOF.
+	Body io.Reader
+	// Progress is called after each result of a bulk request, so that the caller can extend its bounds.
+	Progress func()
+	// Redirected means that the request has followed a redirect.
+	Redirected bool
+}
+
+// An Outcome is what a 2xx response says about its request.
+type Outcome uint8
+
+// The outcomes.
+const (
+	Unconfirmed    Outcome = iota // any part may be stored
+	Confirmed                     // everything is stored
+	Itemized                      // each action has a result, and some have failed
+	PartlyRejected                // a part is rejected, and the API forbids a retry
+	WebPage                       // a login page, or the response of a webhook
+)
+
+// A Report is the meaning of a 2xx response. Its texts may quote the server, unfiltered.
+type Report struct {
+	Outcome Outcome
+	Reason  string // for Unconfirmed and PartlyRejected, a clause that can follow "but"; for WebPage, its text
+	Items   []Item // for Itemized
+}
+
+func unconfirmed(reason string) Report { return Report{Outcome: Unconfirmed, Reason: reason} }
+
+const incompleteBody = "the body that says what is stored is incomplete"
+
+// Confirm reads as much of a response as it needs to tell what is stored.
+func (a *API) Confirm(r *Request, resp Response) Report {
+	body := bufio.NewReaderSize(resp.Body, sniffedBytes)
+	resp.Body = body
+	if mayBePage(resp.Header, body) {
+		text, err := io.ReadAll(body)
+		if isPage(text) || resp.Redirected && (err != nil || markup.Match(text)) {
+			return Report{Outcome: WebPage, Reason: Text(resp.Header, text)}
+		}
+		resp.Body = io.MultiReader(bytes.NewReader(text), body)
+	}
+	return a.confirm(r, &resp)
+}
+
+// quote returns a body as the end of a reason.
+func quote(body []byte) string {
+	if len(body) == 0 {
+		return ""
+	}
+	return "; it says: " + string(body)
+}
