@@ -19,6 +19,9 @@ func (s *Sidecar) openLetters(o Options, sp *spool.Spool) (err error) {
 		Send: func(ctx context.Context, upstream string, batch []message.Message) (int, error) {
 			return s.lanes.Resend(ctx, upstream, batch)
 		},
+		SendHeld: func(ctx context.Context, upstream string, batch []message.Message) (int, error) {
+			return s.lanes.SendHeld(ctx, upstream, batch)
+		},
 		Publish: func(ctx context.Context, topic string, notice message.Message) error {
 			if _, err := s.engine.Put(ctx, topic, netip.AddrPort{}, []message.Message{notice}); err != nil {
 				return err

@@ -75,7 +75,7 @@ func (s *Store) fly(ctx context.Context, front entry) error {
 	if err != nil || len(batch) == 0 {
 		return err
 	}
-	accepted, sendErr := s.o.Send(ctx, front.Upstream, batch)
+	accepted, sendErr := s.senderOf(letters)(ctx, front.Upstream, batch)
 
 	s.disk.Lock()
 	defer s.disk.Unlock()
@@ -95,6 +95,17 @@ func (s *Store) fly(ctx context.Context, front entry) error {
 		return s.refuseAgainLocked(letters[accepted], rejected.Reason)
 	}
 	return cmp.Or(sendErr, upstream.ErrUnavailable)
+}
+
+// senderOf returns the function that sends a flight.
+func (s *Store) senderOf(letters []*entry) func(context.Context, string, []message.Message) (int, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	held := func(e *entry) bool { return e.Refusals == 0 && (e.Line != "" || !e.Due.IsZero()) }
+	if s.o.SendHeld != nil && slices.ContainsFunc(letters, held) {
+		return s.o.SendHeld
+	}
+	return s.o.Send
 }
 
 // board returns what is left of a queue's flight, or else a new one.

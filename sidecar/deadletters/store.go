@@ -45,6 +45,8 @@ type Options struct {
 	// Send makes one attempt with messages of one queue, as upstream.Sender.Send does.
 	// Their QueueOffset is a sequence of the store's own.
 	Send func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
+	// SendHeld, if not nil, replaces Send for messages that have only waited: behind a blocked key, or for their due time.
+	SendHeld func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
 	// Publish stores a notice in a local topic, durably.
 	Publish func(ctx context.Context, topic string, notice message.Message) error
 	// Lost accounts, durably, for messages that will never reach their upstream.

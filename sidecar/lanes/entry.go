@@ -28,6 +28,7 @@ type entry struct {
 	waitingSince         time.Time   // zero while it is in no queue
 	retry                *retryState // its own consecutive failures; nil if there are none
 	pauses               *retryState // requests for a pause since its own last acknowledgement
+	restUntil            time.Time   // see forward.Blockage.Pause
 	compression          float64     // factor by which its last batch has shrunk; 0 if unknown
 	largeBytes           int64       // of the message that it has last held back; see cutMessage
 	serial               bool        // the sender has waited for the result of its last batch, so its batches do not overlap
@@ -107,7 +108,7 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 	defer s.mu.Unlock()
 	defer s.changed.Notify()
 	e.fallback = fallback
-	rest = s.cut.pause(e.largeBytes)
+	rest = max(s.cut.pause(e.largeBytes), e.restUntil.Sub(now))
 	if e.retry != nil && s.outage == nil {
 		rest = max(rest, s.retryAtLocked(e.retry, e).Sub(now))
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -59,15 +60,17 @@ type activity struct {
 	fault      *retryState // local errors
 	owed       *unrecorded
 
-	last     [2]*transmission // by track: the newest batch in flight
-	halted   [2]bool          // by track: the next batch must wait until none is in flight
-	probes   [2]bool          // by track: the sender has asked for a probe
-	starting bool             // a batch is being read or given to the sender
-	dormant  bool             // the last plan found no backlog, and no failure to remember
-	paused   bool             // by an operator's action
-	liveNext bool             // a permit for live data is meant for the live track
-	restarts uint8            // consecutive results with forward.ErrRestart
-	sentVia  *entry           // that got the last batch
+	last      [2]*transmission      // by track: the newest batch in flight
+	halted    [2]bool               // by track: the next batch must wait until none is in flight
+	probes    [2]bool               // by track: the sender has asked for a probe
+	lookahead [2]*forward.Lookahead // by track: and for a distant message with it
+	probed    probedValues
+	starting  bool   // a batch is being read or given to the sender
+	dormant   bool   // the last plan found no backlog, and no failure to remember
+	paused    bool   // by an operator's action
+	liveNext  bool   // a permit for live data is meant for the live track
+	restarts  uint8  // consecutive results with forward.ErrRestart
+	sentVia   *entry // that got the last batch
 
 	// After a rejection, the messages in flight behind it are wasted. So their number is limited to
 	// the messages that were settled since the rejection before.
@@ -287,7 +290,7 @@ func (f *forwarder) followLocked(r *route) {
 // resetLocked drops what the forwarder knows about its queue. It continues as after a restart.
 func (f *forwarder) resetLocked() {
 	f.setKeyed(false)
-	f.loaded = nil
+	f.loaded, f.probed = nil, probedValues{}
 	f.position, f.overtaking, f.owed, f.lag = position{}, nil, nil, lag{behind: true}
 }
 

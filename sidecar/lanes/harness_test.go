@@ -94,6 +94,7 @@ func (s *site) start() {
 	log, policies := slog.New(slog.DiscardHandler), maps.Clone(s.policies)
 	s.letters, err = deadletters.Open(deadletters.Options{Dir: filepath.Join(s.dir, "letters"), FS: s.fs, Logger: log, Cursors: sp.Cursors,
 		Send:       func(ctx context.Context, to string, b []message.Message) (int, error) { return s.Resend(ctx, to, b) },
+		SendHeld:   func(ctx context.Context, to string, b []message.Message) (int, error) { return s.SendHeld(ctx, to, b) },
 		Lost:       func(context.Context, deadletters.Loss) error { return nil },
 		Expendable: func(string) bool { return false }})
 	s.must(err)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/upstream"
 )
 
 // The recovery steps, as the status names them.
@@ -81,8 +80,6 @@ func (r *retryState) with(began time.Time, err error) *retryState {
 // spans reports whether the first and the last failure are d apart, so one long pause is no stall. r may be nil.
 func (r *retryState) spans(d time.Duration) bool { return r != nil && r.failedAt.Sub(r.since) >= d }
 
-func (r *retryState) backOff(b upstream.Backoff) { r.retryAt = time.Now().Add(b.Delay(r.failures - 1)) }
-
 func (r *retryState) condition(stallAfter time.Duration) condition {
 	if errors.Is(r.err, forward.ErrUnanswered) && time.Since(r.since) >= stallAfter || forward.RetryAfter(r.err) > 0 {
 		return condition{Stalled, r.since, r.err.Error()}
@@ -100,6 +97,10 @@ type outage struct {
 	untriedAt time.Time       // retryAt for entries that may succeed where the others have failed
 	step      int             // the next recovery step
 	stepsFrom time.Time       // start of this series of steps
+
+	// An experiment goes on without a pause, so the next batch is reserved for its entry.
+	reservedFor   *entry
+	reservedUntil time.Time
 }
 
 // down reports whether the upstream is in an outage.
@@ -125,11 +126,14 @@ func (s *scheduler) retryAtLocked(r *retryState, e *entry) time.Time {
 func (s *scheduler) probeAtLocked(e *entry) time.Time {
 	o := s.outage
 	at := s.retryAtLocked(&o.retryState, e)
+	if e == o.reservedFor {
+		return time.Time{}
+	}
 	untried := e.retry == nil || e.retry.failedIn != o
 	if untried && !e.fallback && (o.queues < witnesses || len(o.topics) < witnesses && !o.topics[e.topic]) {
-		return earlier(at, o.untriedAt)
+		at = earlier(at, o.untriedAt)
 	}
-	return at
+	return later(at, o.reservedUntil)
 }
 
 // nextProbeLocked gives the probe to the entry that has failed least among those that are due.
@@ -138,7 +142,7 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 	if o.probing {
 		return nil, wake.Forever
 	}
-	if wait := max(o.retryAt.Sub(now), 0); wait > 0 && len(o.topics) >= witnesses {
+	if wait := max(o.retryAt.Sub(now), 0); wait > 0 && len(o.topics) >= witnesses && o.reservedFor == nil {
 		return nil, wait
 	}
 	var best *entry
@@ -190,9 +194,29 @@ func (s *scheduler) endOutageLocked() {
 	}
 }
 
+// followExperimentLocked applies what the result of a batch says about a refused message.
+func (s *scheduler) followExperimentLocked(e *entry, r forward.Result) {
+	const reservation = time.Second // in case the entry does not return
+	if r.Probed != nil && r.Probed.Stored {
+		s.succeededLocked(e)
+	}
+	if o := s.outage; o != nil && r.Lookahead != nil {
+		o.reservedFor, o.reservedUntil = e, later(time.Now(), s.quietUntil).Add(reservation)
+	} else if o != nil && o.reservedFor == e {
+		o.reservedFor, o.reservedUntil = nil, time.Time{}
+	}
+	if r.Blocked == nil {
+		return
+	}
+	e.restUntil = time.Now().Add(r.Blocked.Pause)
+	if r.Blocked.OthersPass {
+		e.retry = nil
+	}
+}
+
 // failedLocked decides whether a failure concerns one entry or the whole upstream, and returns the
-// remedies to apply to the sender.
-func (s *scheduler) failedLocked(t *transmission, err error) []forward.Remedy {
+// remedies to apply to the sender. blocked may be nil.
+func (s *scheduler) failedLocked(t *transmission, err error, blocked *forward.Blockage) []forward.Remedy {
 	e, u, now := t.entry, s.settings.Load(), time.Now()
 	if forward.RetryAfter(err) > 0 {
 		s.pauses, e.pauses = s.pauses.with(now, err), e.pauses.with(now, err)
@@ -200,11 +224,17 @@ func (s *scheduler) failedLocked(t *transmission, err error) []forward.Remedy {
 			return nil
 		}
 	}
+	backOff := func(r *retryState) time.Duration {
+		if blocked != nil {
+			return blocked.Pause + u.Backoff.Delay(0)
+		}
+		return u.Backoff.Delay(r.failures - 1)
+	}
 	othersSucceed := s.outage == nil && e.retry != nil && s.successes > e.retry.successes
 	e.retry = e.retry.with(t.since, err)
 	e.retry.reroutes = s.reroutes
 	if e.retry.successes = s.successes; othersSucceed {
-		e.retry.backOff(u.Backoff)
+		e.retry.retryAt = now.Add(backOff(e.retry))
 		return nil
 	}
 	if s.outage == nil {
@@ -227,7 +257,7 @@ func (s *scheduler) failedLocked(t *transmission, err error) []forward.Remedy {
 	o.add(t.since, err)
 	o.reroutes = s.reroutes
 	// The time that the attempt took counts towards the wait, or timeouts would delay the recovery.
-	o.retryAt = later(t.since.Add(u.Backoff.Delay(o.failures-1)), o.untriedAt)
+	o.retryAt = later(t.since.Add(backOff(&o.retryState)), o.untriedAt)
 	return s.escalateLocked(o, u)
 }
 
@@ -279,6 +309,7 @@ func (s *scheduler) retryNowLocked() {
 		o.failures, o.retryAt = 1, time.Time{}
 	}
 	for e := range s.resting {
+		e.restUntil = time.Time{}
 		if e.retry != nil {
 			e.retry.retryAt = time.Time{}
 		}

@@ -27,24 +27,25 @@ type refusalStyle struct {
 }
 
 var refusalStyles = []refusalStyle{
-	{"single", 400}, {"single", 409}, {"single", 403}, {"single", 0}, {"lines", 400}, {"lines", 0}, {"5", 0x87}, {"3.1.1", 0},
+	{"single", 400}, {"single", 403}, {"single", 429}, {"single", 500}, {"single", 0},
+	{"lines", 400}, {"lines", 429}, {"lines", 500}, {"lines", 0}, {"5", 0x83}, {"5", 0x87}, {"3.1.1", 0},
 }
 
 // A refuser is a server behind a real driver. It refuses the messages whose key is "bad".
 type refuser struct {
-	mu         sync.Mutex
-	everything bool
-	stored     []int // offsets
-	requests   int
+	mu       sync.Mutex
+	also     func(body []byte) bool // if not nil, selects further requests to refuse
+	stored   []int                  // offsets
+	requests int
 }
 
-var goodBody = regexp.MustCompile(`~good~(\d+)`)
+var goodBody = regexp.MustCompile(`~good\w*~(\d+)`)
 
 func (r *refuser) stores(body []byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.requests++
-	if r.everything || bytes.Contains(body, []byte("~bad~")) {
+	if r.also != nil && r.also(body) || bytes.Contains(body, []byte("~bad~")) {
 		return false
 	}
 	for _, match := range goodBody.FindAllSubmatch(body, -1) {
@@ -54,16 +55,24 @@ func (r *refuser) stores(body []byte) bool {
 	return true
 }
 
-func (r *refuser) refuseEverything(on bool) {
+func everything([]byte) bool { return true }
+
+func (r *refuser) refuse(also func(body []byte) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.everything = on
+	r.also = also
 }
 
 func (r *refuser) counts() (distinct, copies, requests int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(slices.Compact(slices.Sorted(slices.Values(r.stored)))), len(r.stored), r.requests
+}
+
+func (r *refuser) arrivals() []int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.stored)
 }
 
 func (r *refuser) serve(s *site, style refusalStyle) (upstream.Pipeliner, error) {
@@ -111,6 +120,23 @@ func withEachRefuser(t *testing.T, test func(*testing.T, *site, *refuser, refusa
 	}
 }
 
+// aboutAMinute is how long bad messages may hold up others. Each 429 costs a pause on top.
+func (style refusalStyle) aboutAMinute() time.Duration {
+	if style.code == http.StatusTooManyRequests {
+		return 3 * time.Minute
+	}
+	return 75 * time.Second
+}
+
+// awaitBacklog waits until the topic has no backlog, at most for limit.
+func awaitBacklog(s *site, limit time.Duration) {
+	began := time.Now()
+	for s.lane("t").Backlog > 0 && time.Since(began) < limit {
+		pass(time.Second)
+	}
+	s.t.Logf("waited %s for the backlog", time.Since(began))
+}
+
 func (r *refuser) require(s *site, after time.Duration, stored, letters int) {
 	s.t.Helper()
 	pass(after)
@@ -120,20 +146,15 @@ func (r *refuser) require(s *site, after time.Duration, stored, letters int) {
 }
 
 //test:long
-func TestLongRunOfRefusalsHoldsUpLaterMessagesForLessThanAMinute(t *testing.T) {
+func TestLongRunOfRefusalsHoldsUpLaterMessagesForAboutAMinute(t *testing.T) {
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		s.put("t", "good", 1)
 		r.require(s, 5*time.Second, 1, 0)
-		expired := 12_000                       // more than there are places for letters
-		if style.code == http.StatusForbidden { // beyond a probe's reach, it looks like a changed password
-			expired = 3000
-		}
+		const expired = 12_000 // more than there are places for letters
 		s.letters.Apply(deadletters.Settings{MaxMessages: 1000})
 		s.accept("t", "bad", expired)
 		s.put("t", "good", 40)
-		for began := time.Now(); s.lane("t").Backlog > 0 && time.Since(began) < time.Minute; {
-			pass(time.Second)
-		}
+		awaitBacklog(s, style.aboutAMinute())
 		r.require(s, 0, 41, expired)
 		if _, copies, _ := r.counts(); style.code != 0 && copies != 41 {
 			t.Errorf("41 messages are stored as %d", copies)
@@ -173,28 +194,23 @@ func TestSettingsThatNeverWorkedKeepTheBacklog(t *testing.T) {
 }
 
 //test:long
-func TestHourOfRefusalsDropsNothing(t *testing.T) {
+func TestFullDeadLetterStoreDropsNothing(t *testing.T) {
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		s.letters.Apply(deadletters.Settings{MaxMessages: 10})
-		s.put("t", "good", 1)
-		r.require(s, 5*time.Second, 1, 0)
-		r.refuseEverything(true)
-		s.put("t", "good", 60)
-		letters := 10
-		if style.code == http.StatusForbidden { // as for a changed password
-			letters = 0
+		r.refuse(func(body []byte) bool { return bytes.Contains(body, []byte("goodLater")) })
+		s.accept("t", "goodLater", 14)
+		s.put("t", "good", 2)
+		r.require(s, 10*time.Minute, 2, 10)
+		_, _, before := r.counts()
+		r.require(s, 30*time.Minute, 2, 10)
+		want(t, "the store is full", s.letters.Status().Full, true)
+		if _, _, requests := r.counts(); style.code == http.StatusBadRequest {
+			within(t, "requests in half an hour", requests-before, 1, 60)
 		}
-		r.require(s, time.Hour, 1, letters)
-		if full := s.letters.Status().Full; full != (letters > 0) {
-			t.Errorf("the store is full: %t", full)
-		}
-		if _, _, requests := r.counts(); style.code == http.StatusBadRequest && requests > 120 {
-			t.Errorf("%d requests in an hour", requests)
-		}
-		r.refuseEverything(false)
+		r.refuse(nil)
 		_, err := s.letters.Replay(deadletters.Selection{})
 		s.must(err)
-		r.require(s, 2*time.Minute, 61, 0)
+		r.require(s, 2*time.Minute, 16, 0)
 	})
 }
 

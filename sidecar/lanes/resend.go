@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -16,9 +17,27 @@ import (
 // upstream.Sender.Send returns. The lane renames and transforms them, and they are scheduled as live
 // data. It must not be called twice at once for one upstream and queue.
 func (s *Set) Resend(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
+	return s.resend(ctx, name, letters, false)
+}
+
+// SendHeld is Resend for messages that have waited behind a blocked key or for their due time. No upstream has refused them,
+// so they are rejected only if other messages get through.
+func (s *Set) SendHeld(ctx context.Context, name string, ms []message.Message) (accepted int, err error) {
+	return s.resend(ctx, name, ms, true)
+}
+
+func (s *Set) resend(ctx context.Context, name string, letters []message.Message, unrefused bool) (accepted int, err error) {
+	var r forward.Result
 	for restarts := 0; accepted < len(letters) && err == nil; {
-		r := s.resendBatch(ctx, name, letters[accepted:])
-		if accepted, err = accepted+r.Accepted, r.Err; errors.Is(err, forward.ErrRestart) && restarts < freeRestarts {
+		r = s.resendBatch(ctx, name, letters[accepted:], unrefused, r.Probe)
+		accepted, err = accepted+r.Accepted, r.Err
+		switch {
+		case r.Blocked != nil && r.Blocked.OthersPass:
+			wake.Sleep(ctx, r.Blocked.Pause)
+			err = ctx.Err()
+		case r.Probe, errors.Is(err, forward.ErrNextTrial):
+			err = nil
+		case errors.Is(err, forward.ErrRestart) && restarts < freeRestarts:
 			restarts, err = restarts+1, nil
 		}
 	}
@@ -28,7 +47,7 @@ func (s *Set) Resend(ctx context.Context, name string, letters []message.Message
 	return accepted, err
 }
 
-func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Message) (result forward.Result) {
+func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Message, unrefused, probe bool) (result forward.Result) {
 	topic := letters[0].Topic
 	r, policy := s.plan.Load().route(name, topic), s.o.Policy(topic)
 	if r == nil {
@@ -38,6 +57,9 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 	}
 	sent := s.withPermit(ctx, r, demand{class: classOf(policy), live: true}, func(t *transmission) {
 		defer context.AfterFunc(ctx, t.cancel)()
+		if probe {
+			t.limit.Messages, t.limit.Bytes, t.looksAhead = probeReach, probeReachBytes, true
+		}
 		var b buffer
 		for i := 0; i < min(len(letters), t.limit.Messages) && b.bytes < t.limit.Bytes; i++ {
 			if err := b.add(&letters[i], r.Transform, s); err != nil && i == 0 {
@@ -47,8 +69,12 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 				break
 			}
 		}
+		t.outgoing = len(b.out)
 		t.weigh(b.bytes, b.bytes)
-		result = t.start(r.batch(t.entry.source(name, topic, letters[0].QueueID, replayTrack), policy, b.out)).Wait()
+		batch := r.batch(t.entry.source(name, topic, letters[0].QueueID, replayTrack), policy, b.out)
+		batch.Unrefused, batch.Probe = unrefused, probe
+		batch.KeepKeyOrder = batch.KeepKeyOrder || policy.Order == streams.LatestWins
+		result = t.start(batch).Wait()
 		t.complete(result)
 	})
 	if !sent {

@@ -50,6 +50,7 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 
 	result, void := t.wait(pending)
 	f.recordSkips(t, result.Err)
+	f.reportBorrowed(t, result.Probed)
 	f.lock()
 	defer f.unlock()
 	f.settleLocked(ctx, t, result, void)
@@ -79,9 +80,6 @@ func (t *transmission) wait(pending forward.Pending) (r forward.Result, void boo
 	t.complete(r)
 	return r, void
 }
-
-// A probe looks at most this far past a refused message.
-const probeReach, probeReachBytes = 4096, 1 << 20
 
 // filterReach is how many messages a route with a filter reads for each one that a round trip carries.
 const filterReach = 16
@@ -141,6 +139,9 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 	t.to, f.last[track] = t.from+int64(len(t.fates)), t
 	if o := f.overtaking; o != nil {
 		o.reach[track] = max(o.reach[track], t.to)
+	}
+	if t.looksAhead && t.outgoing > 0 && f.lookahead[track] != nil {
+		f.addDistant(ctx, t, b)
 	}
 	unused := len(b.copied) / len(b.read) * (len(b.read) - len(t.fates))
 	t.weigh(len(b.copied)-unused, b.bytes)
@@ -252,15 +253,22 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 }
 
 func (f *forwarder) fateOf(ctx context.Context, t *transmission, m *message.Message, askLetters bool) (fate, error) {
-	switch o := f.overtaking; {
-	case t.in.track(m.Properties) != t.track:
+	if t.in.track(m.Properties) != t.track {
 		return otherTrack, nil
+	}
+	return f.fateOnTrack(ctx, t, m, askLetters)
+}
+
+func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message.Message, askLetters bool) (fate, error) {
+	switch o := f.overtaking; {
 	case !t.route.wants(m.Properties):
 		if localOnly(m.Properties) {
 			return local, nil
 		}
 		return filtered, nil
 	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keyOf(m.Properties), m.QueueOffset):
+		return superseded, nil
+	case f.probed.supersede(t.policy, m):
 		return superseded, nil
 	case askLetters:
 		taken, err := f.lane.set.o.Letters.Hold(ctx, f.lane.upstream, m, blockingKey(t.policy, m))
@@ -303,7 +311,7 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 	}
 	batch := t.route.batch(t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.policy, b.out)
 	batch.Continues, batch.Probe = t.previous != nil, t.looksAhead
-	batch.MayProbe = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
+	batch.MaySetAside = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
 	if f.queue.Topic() != message.TopicTrace {
 		return t.start(batch)
 	}
@@ -331,6 +339,7 @@ func (r *route) batch(source forward.Source, p *streams.Policy, ms []message.Mes
 		Source: source, Topic: r.topic, Messages: ms, Transform: r.transformText(),
 		Compression: cmp.Or(forward.Compression(p.Compression), forward.Auto),
 		KeyProperty: p.OrderingKey, Unordered: p.Order == streams.OrderNone,
+		MayProbe: true, KeepKeyOrder: p.Poison == streams.BlockKey,
 	}
 	if p.Order != streams.OrderQueue {
 		b.OrderingKey = p.OrderingKey

@@ -61,6 +61,7 @@ type transmission struct {
 	maxOutgoing int     // see forward.Features.BatchLimit
 	full        bool    // the permit's limit has left messages for the next batch
 	looksAhead  bool    // see forward.Batch
+	borrowed    int64   // offset of a distant message of the other track, or 0; see addDistant
 
 	previous *transmission // of the track, if it was in flight when this one began; nil once it is settled
 	settled  chan struct{}
@@ -284,6 +285,7 @@ func (t *transmission) complete(r forward.Result) {
 			s.cut.passed(t)
 		}
 		s.paceLocked(t, r)
+		s.followExperimentLocked(t.entry, r)
 		switch {
 		case errors.Is(r.Err, forward.ErrUnwanted):
 			t.entry.retry, t.entry.pauses = nil, nil
@@ -296,7 +298,7 @@ func (t *transmission) complete(r forward.Result) {
 				s.endOutageLocked()
 			}
 		case r.Err != nil && !errors.Is(r.Err, forward.ErrRestart) && t.ctx.Err() == nil && t.reroutes == s.reroutes:
-			remedies = s.failedLocked(t, r.Err)
+			remedies = s.failedLocked(t, r.Err, r.Blocked)
 			s.cut.failed(t)
 		}
 		t.since, t.extension = time.Now(), 0

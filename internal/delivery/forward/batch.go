@@ -88,8 +88,15 @@ type Batch struct {
 	Continues bool
 	// Transform is equal for routes that change a message in the same way.
 	Transform string
-	// MayProbe says that the caller obeys Result.Probe and Result.SetAside. Probe says that it does so with this batch.
+	// MayProbe says that the caller obeys Result.Probe and Blockage.Pause. Probe says that it does the former with this batch.
+	// For any other caller, probes come from its ordinary batches.
 	MayProbe, Probe bool
+	// MaySetAside says that the caller obeys Result.SetAside.
+	MaySetAside bool
+	// KeepKeyOrder forbids a probe to pass a message of its own key.
+	KeepKeyOrder bool
+	// Unrefused says that the messages of a source that is not spooled have only waited, and are no dead letters.
+	Unrefused bool
 	// Sending, if not nil, is called by Start before each request, and so after look-ups and logins.
 	Sending func()
 }
@@ -114,12 +121,28 @@ type Result struct {
 
 	// Probe asks that the next batch be long and have Batch.Probe. At most one of its messages is sent.
 	Probe bool
+	// Lookahead, if not nil, asks that this batch end with one message from beyond its reach.
+	Lookahead *Lookahead
+	// Probed is the message that was sent as a probe, or nil.
+	Probed *Probed
 	// SetAside counts leading messages that lie between two refused ones. The caller sends them later, on another track.
 	SetAside int
 	// Remembered means that messages in flight behind a rejected one need not be sent again.
 	Remembered bool
 	// Blocked is set if the first message that is not accepted has been refused, and is not known to be at fault.
 	Blocked *Blockage
+}
+
+// A Lookahead selects a message: the first untried one from an offset on, or else the last untried one.
+type Lookahead struct {
+	From  int64
+	Tried map[int64]bool // by offset
+}
+
+// Probed is the outcome of a probe.
+type Probed struct {
+	Offset int64
+	Stored bool
 }
 
 // A Blockage is a refused message that waits at the front of its source.

@@ -26,6 +26,9 @@ type Core struct {
 	closer   atomic.Pointer[trials] // the last ones that have shown a refusal
 	replays  atomic.Uint64          // counts acknowledgements of dead letters
 
+	refusingSince atomic.Pointer[time.Time] // the receiver has refused every request since then; nil if not the last one
+	throttled     atomic.Pointer[time.Time] // when a message last got through after a request for a pause
+
 	questions Questions
 	audit     auditSignals
 	loading   longlock.Attempt // guards loaded
@@ -97,7 +100,7 @@ func (c *Core) Send(ctx context.Context, b Batch) (accepted int, err error) {
 	for restarts := 0; len(b.Messages) > 0; restarts++ {
 		r := c.Start(ctx, b).Wait()
 		accepted, b.Messages = accepted+r.Accepted, b.Messages[r.Accepted:]
-		if r.Accepted > 0 {
+		if r.Accepted > 0 || errors.Is(r.Err, ErrNextTrial) {
 			restarts = 0
 		}
 		if !errors.Is(r.Err, ErrRestart) {

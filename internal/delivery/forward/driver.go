@@ -60,8 +60,8 @@ type Caps struct {
 	Unlocked bool
 	// Probes means that a message may be sent ahead of earlier ones. The driver must obey Slot.Remembered.
 	Probes bool
-	// Series, if not nil, restricts that: a message may pass only those of other series, because the receiver would
-	// refuse the ones that it has overtaken.
+	// Series, if not nil, groups the messages of which the receiver may refuse those that were overtaken. A probe
+	// passes one of its own series only if an experiment has no other choice.
 	Series func(*message.Message) string
 	// Generation changes whenever earlier responses may no longer hold. Only DedupID uses it.
 	Generation uint64
@@ -112,6 +112,7 @@ type Slot struct {
 	Remembered bool // the outcome is that of an earlier attempt, so the message must not be sent
 	FirstCopy  bool // no earlier attempt has stored it; a driver may find that out
 	retried    bool // it or a later message was sent before
+	overtaken  bool // by a probe
 
 	Offset      int64
 	CopyID      uint64 // of the message

@@ -16,7 +16,7 @@ var (
 	ErrRestart = errors.New("the batch must be sent again")
 	// ErrAfterFailure is the result of messages that do not count because an earlier one is not stored.
 	ErrAfterFailure = fmt.Errorf("%w: an earlier message is not stored", ErrRestart)
-	// ErrNextTrial asks for the next of a few trials, which need no pause between them; see trial.go.
+	// ErrNextTrial asks for the next of a limited number of trials, repeats or probes. They need no pause but Blockage.Pause.
 	ErrNextTrial = fmt.Errorf("%w, for another trial", ErrRestart)
 	// ErrUnwanted is the result of traces or gap records for which the upstream has no place. They count as filtered.
 	ErrUnwanted = fmt.Errorf("%w: the upstream has no place for the topic", ErrRestart)

@@ -55,13 +55,14 @@ type Ledger struct {
 	// DriverState is what the Kafka driver leaves in memory for its successor after a reload.
 	DriverState atomic.Value
 
-	o       LedgerOptions
-	table   *Table
-	section *section // guarded by table.mu
-	targets targetTable
-	tails   Tails
-	fencing singleflight.Group
-	proofs  sync.Map // for each proof, the time.Time at which the last stored batch began
+	o        LedgerOptions
+	table    *Table
+	section  *section // guarded by table.mu
+	targets  targetTable
+	tails    Tails
+	fencing  singleflight.Group
+	proofs   sync.Map      // for each proof, its *evidence
+	attempts atomic.Uint64 // the last attempt
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
@@ -78,7 +79,7 @@ func (t *Table) NewLedger(o LedgerOptions) *Ledger {
 		l.targets.restore(&s.Note)
 		l.tails.join(s)
 		if s.Proven != 0 {
-			l.proofs.Store(proof{s.Source.Topic, s.Proven}, time.Time{})
+			l.evidence(proof{s.Source.Topic, s.Proven}).recordDelivery(0)
 		}
 	}
 	return l

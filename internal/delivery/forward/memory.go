@@ -14,6 +14,7 @@ type memory struct {
 	outcomes   map[int64]Slot // by offset
 	end        int64          // offset after the last of them
 	order      orderCheck
+	skipped    *skipped // nil unless a probe is ahead
 }
 
 // recall completes the slots of a request with what earlier attempts have established.
@@ -30,6 +31,7 @@ func (s *State) recall(slots []Slot, generation uint64, resentTo int64) {
 		slot := &slots[i]
 		slot.retried, slot.FirstCopy = slot.Offset < resentTo, slot.Offset >= resentTo
 		slot.Remembered = false
+		s.memory.skipped.correct(slot)
 		switch known, ok := s.memory.outcomes[slot.Offset]; {
 		case !ok || known.fingerprint != slot.fingerprint:
 		case known.Stored() || Rejection(known.Err) != nil:
@@ -72,6 +74,15 @@ func (s *State) rememberOutcome(slot Slot) {
 	m.outcomes[slot.Offset], m.end = slot, max(m.end, slot.Offset+1)
 }
 
+// knownOffsets returns the offsets of the messages that will not be sent again.
+func (s *State) knownOffsets() map[int64]bool {
+	known := map[int64]bool{}
+	for offset, slot := range cmp.Or(s.memory, new(memory)).outcomes {
+		known[offset] = slot.Stored() || Rejection(slot.Err) != nil
+	}
+	return known
+}
+
 func (s *State) forgetOutcome(offset int64) {
 	if _, known := cmp.Or(s.memory, new(memory)).outcomes[offset]; known {
 		delete(s.memory.outcomes, offset)
@@ -110,7 +121,10 @@ func (s *State) trimMemory() {
 	if len(m.outcomes) == 0 || s.Acked >= m.end || s.retrying && settled {
 		s.forgetOutcomes()
 	}
-	if !s.failed && m.outcomes == nil && (!m.order.late || settled) {
+	if settled {
+		m.skipped = nil
+	}
+	if !s.failed && m.outcomes == nil && m.skipped == nil && (!m.order.late || settled) {
 		s.memory = nil
 	}
 }
@@ -147,7 +161,7 @@ func (o *orderCheck) check(slots []Slot, dedup Dedup) (from int64, found bool) {
 			continue
 		}
 		// Without sequences, a first copy counts as overtaken if a later message was sent before it.
-		overtaken := dedup == DedupNone && s.retried && s.FirstCopy
+		overtaken := s.overtaken || dedup == DedupNone && s.retried && s.FirstCopy
 		if s.retried && !o.late || overtaken {
 			o.late, o.lateFrom = true, s.Offset
 		}

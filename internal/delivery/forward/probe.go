@@ -1,100 +1,220 @@
 package forward
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// A probe is one message that is sent ahead of its turn. If it is stored, it is remembered, and the messages that it
-// has overtaken are reported once they are stored too. It has two uses:
-//
-//   - While a refused message waits, probes at growing distances look for proof that the settings work.
-//   - A long run of rejections would take a round trip for each. If a distant probe is refused too, the caller sets
-//     the messages up to it aside. If it is stored, further probes halve the distance.
-const (
-	runPatience = 15 * time.Second
-	// maxRunLetters ends the patience early: on a fast link, the runs of all sources would fill the dead-letter store.
-	maxRunLetters = 500
-	shortRun      = 16 // messages
-	probeGrowth   = 8
+// A probe is one message that is sent ahead of its turn, as the witness of an experiment or to find the end of a run of
+// rejections (run.go). If it is stored, it is remembered, and the messages that it has overtaken are reported once they are
+// stored too. Probes directly follow a failure of the first message, so an outage rarely ends between them.
+
+// A sweep is the probes of an experiment.
+type sweep struct {
+	due          bool      // the next batch is a probe
+	notBefore    time.Time // of the next series
+	step         int       // see distance
+	failures     int
+	failedBefore int  // failures when the experiment began to confirm
+	exhausted    bool // every other message has been tried
+}
+
+// A reach bounds the probes of a topic while none of its messages gets through.
+type reach struct {
+	near   int // probes that pass no untried message of their key
+	budget int // probes in quick succession; afterwards they come one at a time, and prefer the newest message
+}
+
+var (
+	usualReach = reach{near: 4, budget: 12}
+	// wideReach applies after a precedent, when bad messages are more likely than an outage.
+	wideReach = reach{near: 16, budget: 32}
 )
 
-var errProbed = fmt.Errorf("%w: a later message was sent to test the upstream", ErrRestart)
+// maxProbePause is the longest wait between the probes of an outage.
+const maxProbePause = 30 * time.Second
+
+// codeUnknown stands for the failure of a probe that is no SuspectError.
+const codeUnknown = -2
+
+var errProbed = fmt.Errorf("%w: a later message tests the upstream", ErrNextTrial)
+
+func (t *Transfer) reach(x *experiment) (r reach, spent bool) {
+	r = usualReach
+	if t.evidence().history(x.refusal.Code).precedent() {
+		r = wideReach
+	}
+	return r, t.evidence().delivered().failedProbes >= r.budget
+}
+
+// distance returns how many offsets a probe skips: none at first, then twice and four times as many as were tried, and then
+// eight times more at each step.
+func (r reach) distance(step int) int64 {
+	const maxShift = 40
+	far := step - r.near
+	if far < 0 {
+		return 0
+	}
+	return int64(r.near)<<min(max(far+1, 3*far-1), maxShift) - 1
+}
+
+// origin returns the offset from which a sweep counts. The neighbors of a stored message are the most likely to be good.
+func (s *search) origin() int64 { return max(s.experiment.offset+1, s.storedTo) }
+
+// renewCandidates lets the messages that have failed be probes again, because the receiver may have changed.
+func (s *search) renewCandidates() {
+	for offset, f := range s.failed {
+		f.tried = false
+		s.failed[offset] = f
+	}
+}
+
+// askForProbe returns the error that has the caller send a probe at once, or after the pause that the server has named.
+func (t *Transfer) askForProbe(x *experiment) error {
+	s := t.State.search
+	r, spent := t.reach(x)
+	ahead := &Lookahead{From: s.origin() + r.distance(x.step), Tried: t.State.knownOffsets()}
+	if spent {
+		ahead.From = math.MaxInt64
+	}
+	for offset, f := range s.failed {
+		ahead.Tried[offset] = ahead.Tried[offset] || f.tried
+	}
+	x.due, t.result.Probe, t.result.Lookahead, t.result.Blocked = true, true, ahead, x.blockage(0)
+	if x.refusal.PauseStated {
+		return x.refusal.Err
+	}
+	return fmt.Errorf("%w: %s", errProbed, x.refusal.Error()) // without its request for a pause
+}
 
 // chooseProbe returns the index of the message to send, or 0 for none. The slots have their remembered outcomes.
-func (s *search) chooseProbe(slots []Slot) int {
-	last, stored := len(slots)-1, slices.IndexFunc(slots, func(s Slot) bool { return s.Stored() })
-	switch {
-	case s == nil, stored >= 0 && (stored <= shortRun || s.waiting != nil):
+func (t *Transfer) chooseProbe(ms []message.Message, slots []Slot) int {
+	switch s := t.State.search; {
+	case s == nil || !t.caps.Probes:
 		return 0
-	case stored >= 0:
-		return stored / 2
-	case s.waiting == nil && last < shortRun:
+	case s.experiment == nil:
+		return s.chooseInRun(slots)
+	case s.experiment.offset != slots[0].Offset:
 		return 0
-	case s.waiting == nil:
+	}
+	return t.chooseWitness(ms, slots)
+}
+
+func (t *Transfer) chooseWitness(ms []message.Message, slots []Slot) int {
+	s, x := t.State.search, t.State.search.experiment
+	untried, firstOfKey := t.candidates(ms, slots)
+	if len(untried) == 0 {
+		return 0
+	}
+	r, spent := t.reach(x)
+	last, distance := untried[len(untried)-1], r.distance(x.step)
+	if spent && slots[last].Offset >= s.probedTo {
 		return last
 	}
-	s.expireProbes()
-	untried := slices.IndexFunc(slots, func(slot Slot) bool { return slot.Offset >= s.probedTo })
-	if untried < 0 {
-		return 0
+	x.step++
+	if distance == 0 {
+		untried = slices.Concat(firstOfKey, untried)
 	}
-	i := min(max(probeGrowth*(untried-1), 1), last)
-	s.probedTo = slots[i].Offset + 1
-	return i
-}
-
-// chooseSeries is chooseProbe among the first messages of the other series.
-func (s *search) chooseSeries(ms []message.Message, slots []Slot, seriesOf func(*message.Message) string) int {
-	if s == nil || s.waiting == nil || slices.ContainsFunc(slots, func(s Slot) bool { return s.Stored() }) {
-		return 0
-	}
-	s.expireProbes()
-	seen := map[string]bool{seriesOf(&ms[0]): true}
-	for i := 1; i < len(ms) && len(seen) <= shortRun; i++ {
-		if Rejection(slots[i].Err) != nil { // it will not be sent again, so the next one may pass it
-			continue
-		}
-		series := seriesOf(&ms[i])
-		if !seen[series] && slots[i].Offset >= s.probedTo {
-			s.probedTo = slots[i].Offset + 1
+	for _, i := range untried {
+		if slots[i].Offset >= s.origin()+distance {
 			return i
 		}
-		seen[series] = true
 	}
-	return 0
+	x.step = 0
+	// The messages before the first witness may all be bad. But a single success must not condemn a long backlog.
+	if x.phase == confirming && slots[last].Offset < s.storedTo && s.storedTo-x.offset <= shortRun {
+		return 0
+	}
+	return last
 }
 
-func (s *search) expireProbes() {
-	if time.Since(s.probedAt) >= evidenceAge {
-		s.probedAt, s.probedTo = time.Now(), 0
+// candidates returns the indexes of the messages that may be probes, and of those that no waiting message of their key precedes.
+func (t *Transfer) candidates(ms []message.Message, slots []Slot) (untried, firstOfKey []int) {
+	seen := map[string]bool{}
+	for i := range ms {
+		if slots[i].Stored() {
+			continue
+		}
+		key := t.keyOf(&ms[i])
+		first := !seen[key]
+		seen[key] = true
+		if i == 0 || slots[i].Remembered || t.State.search.failed[slots[i].Offset].tried || t.KeepKeyOrder && !first {
+			continue
+		}
+		untried = append(untried, i)
+		if first {
+			firstOfKey = append(firstOfKey, i)
+		}
 	}
+	return untried, firstOfKey
+}
+
+func (t *Transfer) keyOf(m *message.Message) string {
+	key, _ := m.Property(cmp.Or(t.KeyProperty, t.OrderingKey, message.PropertyShardingKey))
+	if t.caps.Series != nil && !t.KeepKeyOrder {
+		return key + "\x00" + t.caps.Series(m)
+	}
+	return key
 }
 
 // judgeProbe returns the result of a batch that was a probe. err concerns the probe, and is errProbed if that was stored
 // or there was none.
 func (t *Transfer) judgeProbe(err error) error {
-	s := t.State.searching()
-	refused := isRefusal(err) || errors.As(err, new(*ClosedError)) && t.core.closer.Load() != nil
-	switch {
-	case !refused && !errors.Is(err, errProbed):
-		return err
-	case s.waiting == nil:
-		t.result.Probe = t.ahead > 0
-		if refused {
-			t.result.SetAside = t.ahead + 1
-			for _, slot := range t.slots[:t.ahead+1] {
-				t.State.forgetOutcome(slot.Offset)
-			}
-		}
-	case refused:
-		t.result.Probe = true
-	case s.storedTo <= t.slots[0].Offset:
-		return s.waiting
+	if closed, ok := errors.AsType[*ClosedError](err); ok && closed.Tried {
+		err = closed.refusal()
 	}
-	return errProbed
+	if t.ahead > 0 {
+		t.result.Probed = &Probed{Offset: t.slots[t.ahead].Offset, Stored: errors.Is(err, errProbed)}
+	}
+	s := t.State.searching()
+	x := s.experiment
+	if x == nil {
+		return t.judgeProbeInRun(err)
+	}
+	x.due = false
+	switch {
+	case t.ahead == 0 && (!errors.Is(err, errProbed) || x.offset != t.slots[0].Offset):
+		return err
+	case t.ahead == 0:
+		x.exhausted = true
+		if x.phase == seeking {
+			s.renewCandidates()
+		}
+		return t.endSweep(x)
+	case t.result.Probed.Stored:
+		x.exhausted, x.notBefore, t.result.Blocked = false, time.Time{}, x.blockage(0)
+		return err
+	}
+	return t.probeFailed(x, err)
+}
+
+// probeFailed asks for the next probe, or ends the sweep.
+func (t *Transfer) probeFailed(x *experiment, err error) error {
+	s, at, code := t.State.search, t.slots[t.ahead].Offset, codeUnknown
+	e, suspect := errors.AsType[*SuspectError](err)
+	if suspect {
+		code = e.Code
+	}
+	x.exhausted = x.exhausted && s.failed[at].count > 0
+	t.countFailure(at, code)
+	t.evidence().recordFailedProbe()
+	x.failures, s.probedTo = x.failures+1, max(s.probedTo, at+1)
+	x.notBefore = time.Now().Add(min(t.outageAge(x)/2, maxProbePause))
+	if suspect && e.PauseStated {
+		_ = t.endSweep(x) // the probe's error has the pause
+		return e.Err
+	}
+	if !isRefusal(err) {
+		return err
+	}
+	if _, spent := t.reach(x); spent {
+		return t.endSweep(x)
+	}
+	return t.askForProbe(x)
 }

@@ -3,30 +3,26 @@ package forward
 import (
 	"cmp"
 	"errors"
-	"fmt"
-	"hash/crc32"
+	"maps"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// This file has the rule for a refused message. A driver only classifies the response:
+// This file decides what becomes of a message that has failed. A driver only classifies the response:
 //
-//	error                  the message is rejected
-//	RejectedError          at once
-//	SuspectError           if the same settings have delivered a message of its topic
-//	SuspectError, Shared   if they have done so since its first refusal
-//	ClosedError            as for a SuspectError, once trials have ruled out the link (trial.go)
+//	error          the message is rejected
+//	RejectedError  at once
+//	SuspectError   if it keeps failing while others get through (experiment.go)
+//	ClosedError    in the same way, once trials have ruled out the link (trial.go)
+//	any other      never, because it is an outage
 //
-// A refused request of several messages is halved until one remains. A probe looks past a message that must wait,
-// and past a long run of rejections (probe.go).
+// A refused request of several messages is halved until one remains.
 
-// A SuspectError is a refusal whose cause may be the message, or a setting that all messages meet.
+// A SuspectError is a refusal whose cause may be the message, or something that all messages meet.
 type SuspectError struct {
 	Err      error
 	Settings string // what to check if all messages fail
-	// Shared means that the cause may be the credentials, which the server can revoke at any time.
-	Shared bool
 	// Code is the protocol's number for the response. What is learned about one code says nothing about another.
 	Code int
 	// Definite means that the server finds fault with the request, and not with itself, so few repeats are worthwhile.
@@ -41,34 +37,57 @@ type SuspectError struct {
 func (e *SuspectError) Error() string { return e.Err.Error() }
 func (e *SuspectError) Unwrap() error { return e.Err }
 
+func (e *SuspectError) busy() bool { return RetryAfter(e.Err) > 0 }
+
+func (e *SuspectError) rejection() *RejectedError { return &RejectedError{Reason: e.Error()} }
+
 func isRefusal(err error) bool {
 	return Rejection(err) != nil || errors.As(err, new(*SuspectError))
 }
-
-// evidenceAge is how long an observation of the receiver is relied on.
-const evidenceAge = time.Minute
 
 // A search is what a source knows about its refused messages. The source's State guards it.
 type search struct {
 	to       int64 // a message before this offset is refused
 	closedTo int64 // the messages before it were in flight when the peer closed the connection
 	storedTo int64 // offset after the last message that was stored ahead of an earlier one
+	cover    cover
+	failed   map[int64]failure // by offset
+	itemized bool              // the receiver has given the messages of one request different outcomes
 	run
 }
 
+// A failure counts the refusals of a message with one code.
+type failure struct {
+	code, count int
+	first       attempt
+	tried       bool // it is no candidate for a probe
+}
+
+// maxFailed bounds the messages whose refusals a source counts.
+const maxFailed = 4096
+
+// A cover says that a message has got through while those before an offset were waiting.
+type cover struct {
+	to int64
+	by attempt
+	at time.Time
+}
+
+func (c cover) includes(offset int64) bool { return offset < c.to && time.Since(c.at) < evidenceAge }
+
 // A run is the refusals since the source's last accepted message.
 type run struct {
-	since      time.Time
-	rejected   int
-	allBefore  uint64 // Stats.Rejected at the first of them
-	rejectedTo int64  // offset after the last rejected message
-	alone      bool   // the next request has one message
+	alone      bool // the next request has one message
 	trials     trials
-	stuck      stuck
+	experiment *experiment // with the first message, or nil
+	probedTo   int64       // offset after the furthest probe
 
-	waiting  error // why the first message is neither sent nor rejected
-	probedTo int64 // offset after the last probe
-	probedAt time.Time
+	since      time.Time // of the first rejection
+	rejected   int
+	blamed     bool   // an experiment has led to the last of them
+	allBefore  uint64 // Stats.Rejected at the first of them
+	rejectedTo int64  // offset after the last of them
+	stuck      stuck
 }
 
 // A stuck message has been rejected twice, because the caller has no space for it.
@@ -94,17 +113,35 @@ func (t *Transfer) repeatRejection(m *message.Message) error {
 }
 
 func (s *State) searching() *search {
-	s.search = cmp.Or(s.search, new(search))
+	if s.search == nil {
+		s.search = &search{failed: map[int64]failure{}}
+	}
 	return s.search
 }
 
 // endRun follows an accepted message.
 func (s *State) endRun() {
 	if r := s.search; r != nil && s.Acked < max(r.to, r.closedTo, r.storedTo) {
-		r.run = run{}
+		r.run, r.cover.to = run{}, min(r.cover.to, r.storedTo)
 	} else {
 		s.search = nil
 	}
+}
+
+// countFailure adds a refusal of the message at an offset, and returns its refusals so far.
+func (t *Transfer) countFailure(offset int64, code int) failure {
+	s := t.State.searching()
+	f, known := s.failed[offset]
+	if !known || f.code != code {
+		f = failure{code: code, first: t.attempt}
+	}
+	if !known && len(s.failed) >= maxFailed {
+		first := t.slots[t.result.Accepted].Offset
+		maps.DeleteFunc(s.failed, func(at int64, _ failure) bool { return at < first || at >= first+maxFailed/2 })
+	}
+	f.count, f.tried = f.count+1, true
+	s.failed[offset] = f
+	return f
 }
 
 // limit returns how many of ms the next request may have.
@@ -119,58 +156,6 @@ func (s *search) limit(ms []message.Message) int {
 	}
 }
 
-// A proof names settings that have delivered a message of a local topic.
-type proof struct {
-	topic    string
-	settings int64 // see Note.Proven
-}
-
-// UseSettings names the settings that can make the receiver refuse all messages. A driver that returns a SuspectError
-// or a ClosedError must call it before the first batch.
-func (c *Core) UseSettings(settings ...string) { c.settings = fmt.Sprintf("%q", settings) }
-
-// proof has only 16 bits of the checksum, so that a saved note cannot confirm a guessed password.
-func (t *Transfer) proof() proof {
-	return proof{t.Source.Topic, 1 + int64(crc32.ChecksumIEEE([]byte(t.core.settings+t.Topic+t.Transform))>>16)}
-}
-
-// prove records that the receiver has stored a message of a batch that began at a time, which is zero if unknown.
-func (t *Transfer) prove(began time.Time) {
-	if t.core.settings != "" {
-		p := t.proof()
-		t.State.Proven = p.settings
-		t.core.ledger.proofs.Store(p, began)
-	}
-}
-
-// witness notes, before a batch is sent, whether other messages have been stored since its first one was refused.
-func (t *Transfer) witness() {
-	st := t.State
-	// Notes of earlier releases have no proof. Nor have those handed over from RocketMQ, which say nothing of these settings.
-	if st.Proven == 0 && st.Acked > st.First && st.Target.BrokerName == "" {
-		t.prove(time.Time{})
-	}
-	if s := st.search; s != nil && !s.since.IsZero() {
-		stored, _ := t.core.ledger.proofs.Load(t.proof())
-		at, _ := stored.(time.Time)
-		t.witnessed = s.storedTo > t.slots[0].Offset || at.After(s.since) && time.Since(at) < evidenceAge
-	}
-}
-
-// blame returns a rejection in place of a SuspectError whose message is at fault, and otherwise err.
-func (t *Transfer) blame(err error) error {
-	suspect, ok := errors.AsType[*SuspectError](err)
-	if !ok {
-		return err
-	}
-	_, proven := t.core.ledger.proofs.Load(t.proof())
-	proven = proven || t.State.Proven == t.proof().settings
-	if proven && !suspect.Shared || t.witnessed && t.result.Accepted == 0 || !t.Source.Spooled() { // a dead letter stays one
-		return &RejectedError{Reason: suspect.Error()}
-	}
-	return err
-}
-
 // judge applies the rule to the error of the first message that is not accepted. The State must be locked.
 func (t *Transfer) judge(err error) error {
 	if t.Probe {
@@ -181,35 +166,35 @@ func (t *Transfer) judge(err error) error {
 	} else if s := t.State.search; s != nil && !errors.As(err, new(*StaleError)) { // the last close may have been an outage
 		s.trials = trials{offset: s.trials.offset, extra: s.trials.extra}
 	}
-	err = t.blame(err)
-	if rejected := Rejection(err); !isRefusal(err) || rejected != nil && !rejected.NotBefore.IsZero() {
-		return err
+	if refusal, ok := errors.AsType[*SuspectError](err); ok {
+		return t.judgeSuspect(refusal)
 	}
-	s, mayProbe := t.State.searching(), t.MayProbe && t.caps.Probes
+	if rejected := Rejection(err); rejected != nil && rejected.NotBefore.IsZero() {
+		return t.reject(err, false)
+	}
+	if !errors.Is(err, ErrRestart) {
+		t.core.refusingSince.Store(nil)
+	}
+	return err
+}
+
+// reject adds the first message that is not accepted to the run of rejections, and returns err.
+func (t *Transfer) reject(err error, blamed bool) error {
+	s, at := t.State.searching(), t.slots[t.result.Accepted].Offset
 	// Bad messages often come in runs, of which each then crosses the link once.
 	s.since, s.alone = cmp.Or(s.since, time.Now()), !t.caps.Pipelined || t.Trial
-	suspect, waits := errors.AsType[*SuspectError](err)
-	if !waits {
-		at := t.slots[t.result.Accepted].Offset
-		if at < s.rejectedTo && !errors.Is(err, s.stuck.rejection) { // the receiver may change until the caller has space
-			s.stuck = stuck{err, at, time.Now(), t.core.replays.Load()}
-			t.State.forgetRejections()
-			s.alone = s.alone || t.caps.Probes
-		}
-		if s.rejected == 0 {
-			s.allBefore = t.core.rejected.Load()
-		}
-		s.rejected, s.rejectedTo = s.rejected+1, at+1
-		s.to, s.closedTo, s.trials, s.waiting, t.State.retrying = 0, 0, trials{}, nil, false
-		long := time.Since(s.since) >= runPatience || t.core.rejected.Load()-s.allBefore >= maxRunLetters
-		t.result.Probe = mayProbe && s.rejected >= shortRun && long && t.caps.Series == nil
-		t.result.Remembered = mayProbe && !s.alone
-		return err
+	if at < s.rejectedTo && !errors.Is(err, s.stuck.rejection) { // the receiver may change until the caller has space
+		s.stuck = stuck{err, at, time.Now(), t.core.replays.Load()}
+		t.State.forgetRejections()
+		s.alone = s.alone || t.caps.Probes
 	}
-	s.waiting = fmt.Errorf("%w; the queue waits; check %s", suspect.Err, suspect.Settings)
-	if mayProbe {
-		t.result.Probe = true
-		return fmt.Errorf("%w: %w", ErrRestart, s.waiting)
+	if s.rejected == 0 {
+		s.allBefore = t.core.rejected.Load()
 	}
-	return s.waiting
+	delete(s.failed, at)
+	s.rejected, s.rejectedTo, s.blamed = s.rejected+1, at+1, blamed || s.blamed && t.slots[t.result.Accepted].Remembered
+	s.to, s.closedTo, s.trials, s.experiment, t.State.retrying = 0, 0, trials{}, nil, false
+	t.result.Remembered = t.MaySetAside && t.caps.Probes && !s.alone
+	t.result.Probe = t.seeksEndOfRun()
+	return err
 }

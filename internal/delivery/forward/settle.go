@@ -9,9 +9,11 @@ import (
 // accepted, and the error of the next one.
 func (t *Transfer) settle(r *request) (accepted int, err error) {
 	st, response := t.State, r.Settle()
+	t.trackSkipped(r)
 	t.trackSent(r, &response)
 	prefix := t.Accepted(r.slots)
 	stored, rest := r.slots[:prefix], r.slots[prefix:]
+	t.recordStored(r, prefix)
 	if len(stored) > 0 {
 		t.accept(stored)
 		if r.caps.Dedup == DedupCursor {
@@ -23,11 +25,8 @@ func (t *Transfer) settle(r *request) (accepted int, err error) {
 		}
 	}
 	for i := range rest {
-		if s := &rest[i]; !s.Stored() {
-			s.Err = t.blame(s.Err)
-		} else if !s.Remembered && r.caps.Probes {
-			st.searching().storedTo = max(st.searching().storedTo, s.Offset+1)
-			t.prove(t.began)
+		if s := &rest[i]; !s.Stored() && !t.Probe && (i > 0 || st.failed) {
+			s.Err = t.judgeFollower(s)
 		}
 	}
 	if r.caps.Dedup != DedupCursor && st.memory != nil { // nil if the source has been handed over meanwhile
@@ -63,7 +62,6 @@ func (t *Transfer) accept(slots []Slot) {
 		t.core.replays.Add(1)
 	}
 	t.State.endRun()
-	t.prove(t.began)
 	for i := range slots {
 		if slots[i].Status == Duplicate {
 			duplicates++

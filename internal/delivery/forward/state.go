@@ -185,6 +185,10 @@ func (s *State) renew(first int64, cause Cause) {
 // ReportDuplicates reports, once, that the messages sent from an offset on go again to a receiver that
 // will not recognize them.
 func (s *State) ReportDuplicates(from int64, cause Cause) {
+	to := s.unreportedTo(cause)
+	if from >= to && to < s.Sent { // a probe, which must not make the last report forgotten
+		return
+	}
 	if from < s.reportedFrom || from > s.reportedTo || s.reportedTo == 0 { // outside the last report
 		s.reportedFrom, s.reportedTo = from, 0
 	}
@@ -192,8 +196,8 @@ func (s *State) ReportDuplicates(from int64, cause Cause) {
 	if from < s.inherited && cause != CauseRerouted && cause != CauseFailover {
 		cause = CauseRestart
 	}
-	s.ledger.Report(s.Source, from, s.Sent, cause)
-	s.reportedTo = max(s.reportedTo, s.Sent)
+	s.ledger.Report(s.Source, from, to, cause)
+	s.reportedTo = max(s.reportedTo, to)
 }
 
 // lose records that the upstream no longer has the messages from an offset on, and moves Acked back.
@@ -205,6 +209,9 @@ func (s *State) lose(from int64) {
 	}
 	s.SharedTo = 0
 	s.forgetOutcomes()
+	if s.memory != nil {
+		s.memory.skipped = nil
+	}
 	if s.Acked > from {
 		s.Acked, s.Fingerprint = from, 0
 	}

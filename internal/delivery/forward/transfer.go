@@ -51,6 +51,7 @@ type Transfer struct {
 	core      *Core
 	publisher Publisher
 	began     time.Time
+	attempt   attempt
 	slots     []Slot
 	next      int // the first message that is neither accepted nor in a request
 	requests  []request
@@ -61,7 +62,9 @@ type Transfer struct {
 	caps        Caps  // of the last request
 	requestedTo int64 // offset after its messages
 	ahead       int   // index of the probe, or 0
-	witnessed   bool  // see witness
+	witnessed   bool  // see noteWitness
+	several     bool  // the error may concern any message of the last request
+	sharing     bool  // see sharedRepeat
 	afterClose  bool  // Core.closed at the start
 }
 
@@ -82,7 +85,10 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 		c.checkInherited(ctx, b.Source)
 	}
 	st := c.ledger.State(b.Source, b.Messages[0].QueueOffset)
-	t := &Transfer{Batch: b, State: st, core: c, began: time.Now(), afterClose: c.closed.Load(), slots: newSlots(b.Messages)}
+	t := &Transfer{
+		Batch: b, State: st, core: c, began: time.Now(),
+		attempt: attempt(c.ledger.attempts.Add(1)), afterClose: c.closed.Load(), slots: newSlots(b.Messages),
+	}
 	t.publisher, t.stopped = c.driver.Open(ctx, t), c.loadPartitions(ctx)
 	if err := st.starting.LockContext(ctx); err != nil {
 		t.stopped = err
@@ -95,7 +101,8 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 		st.dropMemory()
 		st.core, st.Ticket, st.retrying, st.search = c.id, 0, false, nil
 	}
-	t.witness()
+	t.proveInherited()
+	t.noteWitness()
 	if !b.Continues {
 		st.halted, st.failed = false, false
 	}
@@ -170,6 +177,7 @@ func (t *Transfer) step() error {
 func (t *Transfer) skip(n int) {
 	Mark(t.slots[t.next:][:n], Duplicate)
 	t.accept(t.slots[t.next:][:n])
+	t.prove(0)
 	t.next += n
 }
 
@@ -185,7 +193,7 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 		return then
 	}
 	ms, slots := ms[t.ahead:end], r.slots[t.ahead:end]
-	t.Retrying, st.retrying = st.retrying && !t.Probe, false
+	t.Retrying, st.retrying = st.retrying && !t.Probe && !t.sharing, false
 	if r.Request, err = t.publisher.Prepare(ms, slots); err != nil {
 		return err
 	}
@@ -215,7 +223,8 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 	Mark(r.slots[accepted:], Unsent)
 	err = cmp.Or(cause, err)
 	itemized := r.caps.Probes && cause != nil
-	if n > 1 && isRefusal(err) && !itemized { // it may concern any of them
+	t.several = n > 1 && isRefusal(err) && !itemized
+	if t.several && RetryAfter(err) == 0 {
 		st.searching().to = t.requestedTo
 		return nil
 	}
@@ -227,15 +236,11 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 	s := t.State.search
 	t.caps = r.caps
 	if t.Probe {
-		if r.caps.Series != nil {
-			t.ahead = s.chooseSeries(ms, r.slots, r.caps.Series)
-		} else if r.caps.Probes {
-			t.ahead = s.chooseProbe(r.slots)
-		}
+		t.ahead = t.chooseProbe(ms, r.slots)
 		if t.ahead == 0 {
 			return 0, errProbed
 		}
-		Mark(r.slots[:t.ahead], Refused) // so that they are remembered as not stored
+		t.Trial = true // so that a close is known to concern it
 		return t.ahead + 1, errProbed
 	}
 	if err := t.repeatRejection(&ms[0]); err != nil {
@@ -245,6 +250,9 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 	t.Trial = s != nil && end == 1 && ms[0].QueueOffset < min(s.to, s.closedTo)
 	if t.Trial {
 		t.Idle = s.trials.begin(ms[0].QueueOffset, len(ms[0].Body))
+	} else if end == 1 {
+		end = t.sharedRepeat(r.slots)
+		t.sharing = end > 1
 	}
 	if end < len(ms) && r.caps.Pipelined {
 		return end, fmt.Errorf("%w: a part of it was sent to find a refused message", ErrRestart)

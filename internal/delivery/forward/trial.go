@@ -32,6 +32,16 @@ type ClosedError struct {
 func (e *ClosedError) Error() string { return e.Err.Error() }
 func (e *ClosedError) Unwrap() error { return e.Err }
 
+// codeClosed is the SuspectError.Code of a close.
+const codeClosed = -1
+
+func (e *ClosedError) refusal() *SuspectError {
+	return &SuspectError{
+		Err:      fmt.Errorf("the server closes the connection at this message: %w", e.Err),
+		Settings: "the server's quota, access rules and size limit", Code: codeClosed, Definite: true,
+	}
+}
+
 // ClosedByPeer reports whether err is the end of a connection that this host has not asked for.
 func ClosedByPeer(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
@@ -55,7 +65,7 @@ func (r *trials) begin(offset int64, size int) time.Duration {
 	return r.idle
 }
 
-// judgeClose returns a *SuspectError if the message causes the close, and wraps ErrRestart if a trial should follow
+// judgeClose returns a *SuspectError if the server closes the connection at the message, and wraps ErrRestart if a trial should follow
 // at once. At a server that has just been found to refuse in this way, two trials without a wait are enough, except for a
 // much smaller message, since the cause may have been a size limit.
 func (t *Transfer) judgeClose(e *ClosedError) error {
@@ -73,7 +83,10 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 		s.to, s.alone = s.closedTo, true
 		return again
 	}
-	if s.waiting == nil && r.extra == 0 { // further series may recur for days, and each trial costs a connection
+	if !r.completed.IsZero() && e.Tried && after <= maxReaction {
+		return e.refusal()
+	}
+	if r.extra == 0 { // further series may recur for days, and each trial costs a connection
 		again = fmt.Errorf("%w: %w", ErrNextTrial, e.Err)
 	}
 	r.reaction = cmp.Or(r.reaction, after)
@@ -95,6 +108,6 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 	default:
 		t.core.closer.Store(&trials{size: r.size, reaction: r.reaction, completed: time.Now()})
 	}
-	*r = trials{}
-	return &SuspectError{Err: fmt.Errorf("the server closes the connection at this message: %w", e.Err), Settings: "the server's access rules and size limit"}
+	*r = trials{offset: r.offset, completed: time.Now()}
+	return e.refusal()
 }

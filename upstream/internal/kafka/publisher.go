@@ -175,7 +175,7 @@ func (d *Driver) denied(err error) error {
 	if !d.topic.VariesInQueue() { // no message can be at fault
 		return err
 	}
-	return &forward.SuspectError{Err: err, Settings: "topic and the user's rights"}
+	return &forward.SuspectError{Err: err, Settings: "topic and the user's rights", Definite: true, Exact: true}
 }
 
 // appendTopicPart appends a value with _ for each character that Kafka does not allow in a topic.

@@ -68,7 +68,6 @@ type flight struct {
 	size     int
 	topic    string
 	stored   int64 // see publication
-	ownTopic bool  // likewise
 	retain   bool
 	dropped  bool // nobody subscribes to it, and it is not retained
 	id       uint16
@@ -171,7 +170,7 @@ func (c *connection) publishLocked(p *publication, r *request, slot int) bool {
 		return false
 	}
 	c.lastID, c.out = id, p.appendTo(c.out, c.qos, id)
-	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, stored: p.stored, ownTopic: p.ownTopic, retain: p.retain, id: id})
+	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, stored: p.stored, retain: p.retain, id: id})
 	r.sentLocked(slot)
 	c.meter.Begin(p.size())
 	c.buffered.Notify()
@@ -341,7 +340,7 @@ func (c *connection) acknowledgeLocked(kind byte, id uint16, r reason) {
 	case r.code >= codeFailure && f.released:
 		c.resolveLocked(i, forward.Unknown, fmt.Errorf("the server cannot complete a QoS 2 message: %s", r))
 	case r.code >= codeFailure:
-		c.resolveLocked(i, forward.Refused, r.refusal(c, f.topic, f.ownTopic))
+		c.resolveLocked(i, forward.Refused, r.refusal(c, f.topic))
 	case kind == packets.PUBREC:
 		f.released = true
 		c.sendLocked(packets.PUBREL<<4|2, 2, byte(id>>8), byte(id))

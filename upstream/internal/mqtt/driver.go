@@ -51,13 +51,12 @@ type Options struct {
 // A Driver publishes to an MQTT server. It connects when it is first used, and again after each failure.
 type Driver struct {
 	*forward.Core
-	o           Options
-	version     version // 0: auto
-	topic       template.Template
-	topicVaries bool // within a queue
-	servers     []*server
-	link        *link.Link
-	meters      [maxConnections]*link.Meter
+	o       Options
+	version version // 0: auto
+	topic   template.Template
+	servers []*server
+	link    *link.Link
+	meters  [maxConnections]*link.Meter
 
 	dialing longlock.Attempt          // its holder may open a connection
 	dialed  [maxConnections]time.Time // end of the last handshake of each client id; guarded by dialing
@@ -84,7 +83,7 @@ func New(o Options) (*Driver, error) {
 		return nil, fmt.Errorf("mqtt upstream: %w", err)
 	}
 	d := &Driver{
-		o: o, version: versions[o.Version], topic: topic, topicVaries: topic.VariesInQueue(), link: link.Wrap(o.Network, link.Hosts(servers)),
+		o: o, version: versions[o.Version], topic: topic, link: link.Wrap(o.Network, link.Hosts(servers)),
 		crowded: wake.NewSignal(),
 		flows:   map[forward.Source]*flow{},
 	}

@@ -21,7 +21,6 @@ type publication struct {
 	payload    []byte
 	stored     int64 // see forward.Unreceived
 	retain     bool
-	ownTopic   bool // other messages of its queue may have other topics
 }
 
 // length returns the bytes after the fixed header.
@@ -48,8 +47,8 @@ func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error
 	})
 	p = publication{topic: fields.Topic, payload: fields.Payload(m.Body), stored: m.StoreTimestamp, retain: fields.Retain && l.retains}
 	if d.topic != nil {
-		p.topic, p.ownTopic = string(d.topic.AppendTo(nil, m)), d.topicVaries
-	} else if p.ownTopic = p.topic != ""; !p.ownTopic {
+		p.topic = string(d.topic.AppendTo(nil, m))
+	} else if p.topic == "" {
 		p.topic = m.Topic
 	}
 	if err := mqttprops.CheckTopic(p.topic); err != nil {

@@ -135,7 +135,7 @@ func (r *request) publishAlone(p *publication, slot int) error {
 	defer c.mu.Unlock()
 	s := &r.slots[slot]
 	if end, ok := errors.AsType[*disconnectError](s.Err); ok && end.code != codeFailure {
-		s.Err = end.refusal(c, p.topic, p.ownTopic)
+		s.Err = end.refusal(c, p.topic)
 	} else if closed, ok := errors.AsType[*forward.ClosedError](s.Err); ok {
 		closed.Err = fmt.Errorf("%w, after %d bytes to %q", closed.Err, p.size(), serverText(p.topic))
 		closed.After = time.Since(began)

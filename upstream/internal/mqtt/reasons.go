@@ -69,18 +69,19 @@ func (r reason) String() string {
 	return s
 }
 
-// refusal returns the error of a message that the server has refused. Servers use the unspecific codes 0x80 and 0x83
-// for their own failures too, so those are transient. A further connection may merely lack the rights of the first.
-func (r reason) refusal(c *connection, topic string, ownTopic bool) error {
+// refusal returns the error of a message that the server has refused. A further connection may merely lack the rights of the first.
+func (r reason) refusal(c *connection, topic string) error {
 	text := fmt.Sprintf("the server refuses a message to %q: %s", serverText(topic), r)
-	if r.code == codeBadTopic || r.code == codeTooLarge || r.code == codeBadPayload {
+	switch {
+	case r.code == codeBadTopic, r.code == codeTooLarge, r.code == codeBadPayload:
 		return &forward.RejectedError{Reason: text}
+	case c.index > 0:
+		return r.withPause(refusedError(text))
 	}
-	// mosquitto calls a topic with over 200 levels a protocol error.
-	if denied := r.code == codeNotAuthorized; denied && c.index == 0 || r.code == codeMalformed || r.code == codeProtocolError {
-		return &forward.SuspectError{Err: errors.New(text), Shared: denied && !ownTopic, Settings: "topic and the server's access rules"}
+	return &forward.SuspectError{
+		Err: r.withPause(errors.New(text)), Settings: "topic, and the server's rules and quota", Code: int(r.code),
+		Definite: r.code == codeNotAuthorized || r.code == codeMalformed || r.code == codeProtocolError,
 	}
-	return r.withPause(refusedError(text))
 }
 
 // withPause returns err as a *forward.BusyError if the reason is a quota.
@@ -91,7 +92,7 @@ func (r reason) withPause(err error) error {
 	return err
 }
 
-// A refusedError is a transient refusal of a message.
+// A refusedError is the refusal of a message on a further connection.
 type refusedError string
 
 func (e refusedError) Error() string { return string(e) }

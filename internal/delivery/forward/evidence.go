@@ -1,0 +1,177 @@
+package forward
+
+import (
+	"fmt"
+	"hash/crc32"
+	"sync"
+	"time"
+)
+
+// This file collects what the sources of a topic learn about a receiver. Other topics say nothing about a message, because
+// a server may deny a whole topic.
+
+const (
+	// evidenceAge is how long an observation of the receiver is relied on.
+	evidenceAge = time.Minute
+	// flakyAge is how long a code is distrusted after a message has failed with it and then got through.
+	flakyAge = 5 * time.Minute
+	// Such a message adds between these numbers of repeats to later experiments, depending on how often it has failed.
+	minFlakyRepeats, maxFlakyRepeats = 16, 64
+)
+
+// An attempt numbers the batches of a ledger in the order of their starts.
+type attempt uint64
+
+// A proof names a local topic and the settings under which it is sent.
+type proof struct {
+	topic    string
+	settings int64 // see Note.Proven
+}
+
+// evidence is what is known under one proof. Its lock is a leaf.
+type evidence struct {
+	mu sync.Mutex
+	deliveries
+	codes map[int]codeHistory
+}
+
+type deliveries struct {
+	proven       bool    // a message has been stored
+	last         attempt // the newest that has stored one
+	failedProbes int     // since then
+}
+
+// A codeHistory says how experiments with one SuspectError.Code have ended.
+type codeHistory struct {
+	blamedAt time.Time // zero if a message has passed since
+	passedAt time.Time // when a message that had failed got through
+	repeats  int       // to add to an experiment because of those
+}
+
+// precedent reports whether the code is known to stand for a bad message.
+func (h codeHistory) precedent() bool { return time.Since(h.blamedAt) < evidenceAge }
+
+func (e *evidence) locked(f func()) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	f()
+}
+
+func (e *evidence) delivered() (d deliveries) {
+	e.locked(func() { d = e.deliveries })
+	return d
+}
+
+func (e *evidence) history(code int) (h codeHistory) {
+	e.locked(func() { h = e.codes[code] })
+	if time.Since(h.passedAt) >= flakyAge {
+		h.repeats = 0
+	}
+	return h
+}
+
+func (e *evidence) recordBlame(code int) {
+	e.locked(func() {
+		h := e.codes[code]
+		h.blamedAt, h.repeats = time.Now(), h.repeats/2
+		e.codes[code] = h
+	})
+}
+
+func (e *evidence) recordPass(f failure) {
+	repeats := max(e.history(f.code).repeats, min(minFlakyRepeats+4*f.count, maxFlakyRepeats))
+	e.locked(func() { e.codes[f.code] = codeHistory{passedAt: time.Now(), repeats: repeats} })
+}
+
+func (e *evidence) recordDelivery(by attempt) {
+	e.locked(func() { e.deliveries = deliveries{proven: true, last: max(e.last, by)} })
+}
+
+func (e *evidence) recordFailedProbe() { e.locked(func() { e.failedProbes++ }) }
+
+func (l *Ledger) evidence(p proof) *evidence {
+	known, ok := l.proofs.Load(p)
+	if !ok {
+		known, _ = l.proofs.LoadOrStore(p, &evidence{codes: map[int]codeHistory{}})
+	}
+	e, _ := known.(*evidence)
+	return e
+}
+
+// UseSettings names the settings that can make the receiver refuse all messages. A driver that returns a SuspectError
+// or a ClosedError must call it before the first batch.
+func (c *Core) UseSettings(settings ...string) { c.settings = fmt.Sprintf("%q", settings) }
+
+// proof has only 16 bits of the checksum, so that a saved note cannot confirm a guessed password.
+func (t *Transfer) proof() proof {
+	return proof{t.Source.Topic, 1 + int64(crc32.ChecksumIEEE([]byte(t.core.settings+t.Topic+t.Transform))>>16)}
+}
+
+func (t *Transfer) evidence() *evidence { return t.core.ledger.evidence(t.proof()) }
+
+// prove records that the receiver has stored a message in an attempt, which is zero if unknown.
+func (t *Transfer) prove(by attempt) {
+	if t.core.settings != "" {
+		p := t.proof()
+		t.State.Proven = p.settings
+		t.core.ledger.evidence(p).recordDelivery(by)
+	}
+}
+
+// proveInherited makes up for the proof that notes of earlier releases lack. Notes that were handed over from RocketMQ say
+// nothing of these settings.
+func (t *Transfer) proveInherited() {
+	if st := t.State; st.Proven == 0 && st.Acked > st.First && st.Target.BrokerName == "" {
+		t.prove(0)
+	}
+}
+
+// certain reports whether a refusal needs no experiment.
+func (t *Transfer) certain(e *SuspectError) bool {
+	return e.Definite && t.hasDeadLetters() || e.Exact && (t.State.Proven == t.proof().settings || t.evidence().delivered().proven)
+}
+
+// hasDeadLetters reports whether the messages have been blamed before, so that they need no witness.
+func (t *Transfer) hasDeadLetters() bool { return !t.Source.Spooled() && !t.Unrefused }
+
+// recordStored takes note of the messages that a request has stored. The first accepted of its slots are in order.
+func (t *Transfer) recordStored(r *request, accepted int) {
+	found := false
+	for i := range r.slots {
+		slot := &r.slots[i]
+		if !slot.Stored() || slot.Remembered {
+			continue
+		}
+		found = true
+		if i >= accepted && r.caps.Probes {
+			s := t.State.searching()
+			s.storedTo, s.itemized = max(s.storedTo, slot.Offset+1), s.itemized || !t.Probe
+			s.cover = cover{s.storedTo, t.attempt, time.Now()}
+		}
+		if t.State.search != nil {
+			t.exonerate(slot.Offset)
+		}
+	}
+	if found {
+		t.prove(t.attempt)
+		t.core.refusingSince.Store(nil)
+	}
+}
+
+// exonerate records that a stored message was not the cause of its refusals, if it had any.
+func (t *Transfer) exonerate(offset int64) {
+	s := t.State.search
+	if x := s.experiment; x != nil && x.offset == offset && x.refusal.busy() {
+		t.core.throttled.Store(new(time.Now()))
+	}
+	if s.trials.offset == offset && s.trials.closes > 0 {
+		t.evidence().recordPass(failure{code: codeClosed, count: s.trials.closes})
+	}
+	if f, ok := s.failed[offset]; ok {
+		t.evidence().recordPass(f)
+		delete(s.failed, offset)
+		if t.Probe {
+			s.renewCandidates()
+		}
+	}
+}

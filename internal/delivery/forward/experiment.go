@@ -1,0 +1,268 @@
+package forward
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// An experiment finds out whether the first message of a source is the cause of its refusals. It is only if it keeps failing
+// while others get through. Such another message is a witness: one that any source of the topic sends in its turn, or else
+// a probe (probe.go).
+//
+//	seeking ── witness ──▶ repeating ── enough failures ──▶ confirming ── witness, or none to try ──▶ one more failure rejects it
+//	   ▲                                                         │
+//	   └────────────────────── the probes fail ──────────────────┘
+//
+// Seeking is what an outage looks like, so its pauses grow. The repeats outlast a server that is flaky or recovering, and the
+// second witness shows that no outage has begun meanwhile. Nothing of this is saved: after a restart it begins again.
+type experiment struct {
+	offset   int64
+	refusal  *SuspectError // the last one
+	since    time.Time
+	failedAt time.Time
+	failedIn attempt // the newest that had started by then
+
+	phase       phase
+	witnessedAt time.Time // start of the repeats
+	cleanSince  time.Time // of the failure before that
+	repeats     int
+	unconfirmed bool // an earlier series of repeats has found no second witness
+	direct      bool // a witness has got through after the first failure
+	sweep
+}
+
+type phase uint8
+
+const (
+	seeking phase = iota
+	repeating
+	confirming
+	confirmed
+)
+
+// A standard is how much an experiment demands.
+type standard struct {
+	delay    time.Duration // before the first probe, so that a passing failure changes no order
+	patience time.Duration // of the repeats
+	repeats  int
+	// After a precedent, nothing is waited for, and so many failures in all are enough: for a message among good ones, and for
+	// one that follows a rejected one.
+	scattered, inRun int
+}
+
+var (
+	definiteStandard = standard{delay: time.Second, patience: 15 * time.Second, repeats: 6, scattered: 3, inRun: 1}
+	vagueStandard    = standard{delay: 5 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2}
+	quotaStandard    = standard{delay: 10 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2}
+)
+
+const (
+	// maxPause is the longest wait between the attempts of an outage.
+	maxPause = 20 * time.Second
+	// maxProbeRepeats bounds the repeats that are added, two for each failed probe, because those hint at a flaky server.
+	maxProbeRepeats = 12
+	// slowRepeats are enough if they take twice the patience, as those of a large message or with long pauses do.
+	slowRepeats = 4
+)
+
+func (e *SuspectError) standard() standard {
+	switch {
+	case e.busy():
+		return quotaStandard
+	case e.Definite:
+		return definiteStandard
+	}
+	return vagueStandard
+}
+
+// noteWitness finds out, before a batch is sent, whether another message has been stored since its first one last failed.
+// Under a quota, other sources may merely have been quicker.
+func (t *Transfer) noteWitness() {
+	s := t.State.search
+	if s == nil || s.experiment == nil {
+		return
+	}
+	x := s.experiment
+	t.witnessed = s.cover.by > x.failedIn || !x.refusal.busy() && t.evidence().delivered().last > x.failedIn
+	t.Probe = t.Probe || x.due && !t.MayProbe && !t.Continues
+}
+
+// judgeSuspect takes the next step after a refusal of the first message that is not accepted.
+func (t *Transfer) judgeSuspect(e *SuspectError) error {
+	s, at := t.State.searching(), t.slots[t.result.Accepted].Offset
+	if !t.several && (t.certain(e) || at+1 == s.rejectedTo) { // in the latter case the caller had no space for it
+		return t.reject(e.rejection(), false)
+	}
+	x := s.experiment
+	if x == nil || x.offset != at {
+		x = &experiment{offset: at, since: time.Now(), failedAt: time.Now()}
+		s.experiment, t.witnessed = x, false
+	}
+	previous := x.failedAt
+	x.refusal, x.failedAt, x.failedIn, x.due = e, time.Now(), attempt(t.core.ledger.attempts.Load()), false
+	t.core.refusingSince.CompareAndSwap(nil, new(x.failedAt))
+	if e.busy() && t.ordinaryQuota(x) {
+		if s.failed[at].code == e.Code {
+			x.phase = seeking
+		}
+		return e.Err
+	}
+	if t.several {
+		s.to = t.requestedTo
+		return e.Err
+	}
+	s.alone = true
+	f := t.countFailure(at, e.Code)
+	t.weighWitness(x, f, previous)
+	if x.phase == seeking {
+		return t.seek(x)
+	}
+	return t.repeat(x, f)
+}
+
+// ordinaryQuota reports whether a request for a pause is taken at its word: at first, and while waiting helps other messages.
+func (t *Transfer) ordinaryQuota(x *experiment) bool {
+	if x.offset < t.State.search.to && t.several || t.evidence().history(x.refusal.Code).precedent() {
+		return false
+	}
+	helped := t.core.throttled.Load()
+	return time.Since(x.since) < quotaStandard.delay || helped != nil && time.Since(*helped) < maxPause+2*RetryAfter(x.refusal)
+}
+
+// weighWitness moves the experiment on if a message has got through since the previous failure.
+func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
+	s := t.State.search
+	if t.began.Sub(previous) > 2*(evidenceAge+RetryAfter(x.refusal)) { // an outage lies between the witnesses and now
+		x.phase, x.direct = seeking, false
+	}
+	if t.witnessed {
+		s.cover = cover{max(s.storedTo, s.probedTo), x.failedIn, time.Now()}
+	}
+	covered := s.cover.includes(x.offset)
+	x.direct = x.direct || t.witnessed || covered && (s.rejected > 0 || s.cover.by >= f.first)
+	switch {
+	case x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()):
+		x.phase, x.witnessedAt, x.cleanSince, x.repeats = repeating, time.Now(), previous, 0
+	case x.phase == confirming && t.witnessed:
+		x.phase = confirmed
+	}
+	x.repeats++
+}
+
+// seek asks for a probe if one is due, and otherwise lets the message wait.
+func (t *Transfer) seek(x *experiment) error {
+	early := t.outageAge(x) < x.refusal.standard().delay && !t.evidence().history(x.refusal.Code).precedent()
+	if early || time.Now().Before(x.notBefore) || !t.caps.Probes {
+		return t.waitForOthers(x)
+	}
+	return t.askForProbe(x)
+}
+
+// repeat rejects a message that has a witness and has failed often enough, and otherwise arranges the next attempt.
+func (t *Transfer) repeat(x *experiment, f failure) error {
+	h := t.evidence().history(f.code)
+	if pause, more := t.nextRepeat(x, f, h); more {
+		return t.retryAfter(x, pause)
+	}
+	twice := x.unconfirmed && h.passedAt.Before(x.since)
+	if x.phase == confirmed || t.witnessed || twice || x.direct && h.precedent() || t.hasDeadLetters() {
+		if !t.hasDeadLetters() {
+			t.evidence().recordBlame(f.code)
+		}
+		return t.reject(x.refusal.rejection(), true)
+	}
+	x.phase, x.step, x.failedBefore = confirming, 0, x.failures
+	if !t.caps.Probes {
+		return t.endSweep(x)
+	}
+	return t.askForProbe(x)
+}
+
+// nextRepeat reports whether the message must fail more often, and after what pause.
+func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause time.Duration, more bool) {
+	std, inRun := x.refusal.standard(), t.State.search.rejected > 0
+	switch {
+	case inRun && (h.precedent() || t.hasDeadLetters()):
+		return 0, f.count < std.inRun+h.repeats
+	case h.precedent():
+		return 0, f.count < std.scattered+h.repeats
+	}
+	missing, left := std.repeats+min(2*x.failures, maxProbeRepeats)+h.repeats-x.repeats, std.patience-time.Since(x.witnessedAt)
+	if left <= -std.patience && h.repeats == 0 {
+		missing = slowRepeats - x.repeats
+	}
+	return max(left, 0) / time.Duration(max(missing, 1)), missing > 0 || left > 0
+}
+
+// endSweep follows the last of a series of probes, none of which has got through.
+func (t *Transfer) endSweep(x *experiment) error {
+	if x.phase == confirming {
+		if x.failures == x.failedBefore && t.evidence().history(x.refusal.Code).passedAt.Before(x.cleanSince) {
+			x.phase = confirmed
+			return t.retryAfter(x, 0)
+		}
+		x.phase, x.unconfirmed, x.direct, t.State.search.cover = seeking, true, false, cover{}
+	}
+	return t.waitForOthers(x)
+}
+
+// outageAge returns how long the message, or the receiver as a whole, has met nothing but refusals.
+func (t *Transfer) outageAge(x *experiment) time.Duration {
+	if since := t.core.refusingSince.Load(); since != nil && since.Before(x.since) {
+		return time.Since(*since)
+	}
+	return time.Since(x.since)
+}
+
+func (x *experiment) blockage(pause time.Duration) *Blockage {
+	return &Blockage{Offset: x.offset, Since: x.since, Reason: x.refusal.Error(), OthersPass: x.phase != seeking, Pause: pause}
+}
+
+// waitForOthers returns the transient error of a message without a witness.
+func (t *Transfer) waitForOthers(x *experiment) error {
+	t.result.Blocked = x.blockage(min(t.outageAge(x)/2, maxPause))
+	t.result.Blocked.Exhausted = x.exhausted
+	if x.refusal.Settings == "" {
+		return x.refusal.Err
+	}
+	return fmt.Errorf("%w; the queue waits; check %s", x.refusal.Err, x.refusal.Settings)
+}
+
+// retryAfter returns the error of a message that is to be tried again although the receiver works.
+func (t *Transfer) retryAfter(x *experiment, pause time.Duration) error {
+	t.result.Blocked = x.blockage(pause)
+	if x.refusal.busy() || pause > 0 && !t.MayProbe {
+		return x.refusal.Err
+	}
+	return fmt.Errorf("%w: %w", ErrNextTrial, x.refusal.Err)
+}
+
+// judgeFollower returns the error of a refused message behind the first, which is a rejection if nothing remains to be found out.
+func (t *Transfer) judgeFollower(slot *Slot) error {
+	e, ok := errors.AsType[*SuspectError](slot.Err)
+	switch {
+	case !ok || e.busy():
+		return slot.Err
+	case t.certain(e):
+		return e.rejection()
+	}
+	f, h, c := t.countFailure(slot.Offset, e.Code), t.evidence().history(e.Code), t.State.search.cover
+	if h.precedent() && c.includes(slot.Offset) && c.by >= f.first && f.count >= e.standard().scattered+h.repeats {
+		return e.rejection()
+	}
+	return slot.Err
+}
+
+// sharedRepeat returns how many slots a repeat of the first may include. A receiver that responds to each message by itself
+// gets all that it has refused among stored ones, so that they do not take their round trips one after the other.
+func (t *Transfer) sharedRepeat(slots []Slot) int {
+	s, n := t.State.search, 1
+	if s == nil || !s.itemized || s.experiment == nil || t.KeepKeyOrder || !t.evidence().history(s.experiment.refusal.Code).precedent() {
+		return n
+	}
+	for n < len(slots) && s.cover.includes(slots[n].Offset) && (slots[n].Remembered || s.failed[slots[n].Offset].count > 0) {
+		n++
+	}
+	return n
+}

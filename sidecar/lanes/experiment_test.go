@@ -1,0 +1,196 @@
+package lanes
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// reportedAs returns the number of messages in the ranges with a cause.
+func reportedAs(s *site, cause upstream.Cause) (n int) {
+	for _, r := range s.Status().Upstreams[0].Sender.Ranges {
+		if r.Cause == cause {
+			n += int(r.To - r.From)
+		}
+	}
+	return n
+}
+
+//test:long
+func TestRefusalOfEverythingIsAnOutage(t *testing.T) {
+	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
+		s.put("t", "good", 1)
+		r.require(s, 5*time.Second, 1, 0)
+		r.refuse(everything)
+		s.put("t", "good", 600)
+		r.require(s, 2*time.Minute, 1, 0)
+		_, _, before := r.counts()
+		within(t, "requests at first", before, 5, 110)
+		r.require(s, 20*time.Minute, 1, 0)
+		_, _, after := r.counts()
+		within(t, "requests a minute", (after-before)/20, 2, 6)
+		r.refuse(nil)
+		pass(25 * time.Second)
+		want(t, "forwarding has resumed", len(r.arrivals()) > 1, true)
+		r.require(s, 3*time.Minute, 601, 0)
+		want(t, "in order", slices.IsSorted(r.arrivals()), true)
+		if style.protocol == "single" {
+			want(t, "reported as reordered", reportedAs(s, upstream.CauseReordered), 0)
+			within(t, "reported as duplicates", reportedAs(s, upstream.CauseUnanswered), 0, 60)
+		}
+	})
+}
+
+//test:long
+func TestLastMessageWaitsForAWitness(t *testing.T) {
+	withEachRefuser(t, func(_ *testing.T, s *site, r *refuser, _ refusalStyle) {
+		s.put("t", "good", 1)
+		s.put("t", "bad", 1)
+		r.require(s, 10*time.Minute, 1, 0)
+		s.put("other", "good", 1) // its offset is that of the first
+		r.require(s, 5*time.Minute, 1, 0)
+		s.put("t", "good", 1)
+		r.require(s, time.Minute, 2, 1)
+	})
+}
+
+//test:long
+func TestScatteredBadMessagesShareOneWait(t *testing.T) {
+	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
+		for _, bad := range []int{3, 1, 1, 2, 1, 1} {
+			s.accept("t", "bad", bad)
+			s.accept("t", "good", 5)
+		}
+		awaitBacklog(s, style.aboutAMinute())
+		r.require(s, 0, 30, 9)
+		if style.protocol == "single" {
+			want(t, "in order", slices.IsSorted(r.arrivals()), true)
+		}
+	})
+}
+
+//test:long
+func TestFlakyServerCausesNoDeadLetter(t *testing.T) {
+	for name, fails := range map[string]func(rng *rand.Rand, request int, age time.Duration) bool{
+		"at random":     func(rng *rand.Rand, _ int, _ time.Duration) bool { return rng.IntN(10) < 6 },
+		"in turn":       func(_ *rand.Rand, request int, _ time.Duration) bool { return request%4 > 0 },
+		"recovering":    func(rng *rand.Rand, _ int, age time.Duration) bool { return rng.Float64() > age.Minutes()-1 },
+		"now and again": func(_ *rand.Rand, _ int, age time.Duration) bool { return age%time.Minute < 35*time.Second },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEachRefuser(t, func(_ *testing.T, s *site, r *refuser, style refusalStyle) {
+				rng, began := rand.New(rand.NewPCG(1, uint64(style.code))), time.Now()
+				r.refuse(func([]byte) bool { return fails(rng, r.requests, time.Since(began)) })
+				for range 20 {
+					s.put("t", "good", 3)
+					pass(10 * time.Second)
+				}
+				awaitBacklog(s, 30*time.Minute)
+				r.require(s, 0, 60, 0)
+			})
+		})
+	}
+}
+
+//test:long
+func TestKeyThatRecoversIsOnlyOvertakenByOtherKeys(t *testing.T) {
+	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
+		r.refuse(func(body []byte) bool { return bytes.Contains(body, []byte("goodLater")) })
+		s.accept("t", "goodLater", 5)
+		s.put("t", "good", 5)
+		for len(r.arrivals()) == 0 {
+			pass(time.Second)
+		}
+		pass(10 * time.Second)
+		r.refuse(nil)
+		r.require(s, time.Minute, 10, 0)
+		want(t, "the first to arrive", r.arrivals()[0], 5)
+		want(t, "reported as reordered", reportedAs(s, upstream.CauseReordered) >= 5, true)
+	})
+}
+
+//test:long
+func TestOutageAfterTheFirstWitnessBlamesNothing(t *testing.T) {
+	withEachRefuser(t, func(_ *testing.T, s *site, r *refuser, _ refusalStyle) {
+		r.refuse(func(body []byte) bool { return len(r.stored) > 0 || bytes.Contains(body, []byte("goodLater")) })
+		s.accept("t", "goodLater", 1)
+		s.put("t", "good", 200)
+		r.require(s, 10*time.Minute, 1, 0)
+		r.refuse(nil)
+		r.require(s, 2*time.Minute, 201, 0)
+	})
+}
+
+func withWebhook(t *testing.T, p streams.Policy, test func(*testing.T, *site, *refuser)) {
+	simulate(t, func(t *testing.T, s *site) {
+		r := new(refuser)
+		sender, err := r.serve(s, refusalStyle{"single", 500})
+		s.must(err)
+		s.tune(func(u *Upstream) { u.Sender = sender })
+		s.settings.Rules[0].Body, s.policies["t"] = "~{property.k}~{offset}~", p
+		s.start()
+		test(t, s, r)
+	})
+}
+
+func firstOffset(body []byte) bool { return bytes.HasSuffix(body, []byte("~0~")) }
+
+func TestProbeDoesNotPassABlockingKey(t *testing.T) {
+	withWebhook(t, streams.Policy{Poison: streams.BlockKey}, func(t *testing.T, s *site, r *refuser) {
+		r.refuse(firstOffset)
+		s.put("t", "goodA", 5)
+		r.require(s, 5*time.Minute, 0, 0)
+		s.put("t", "goodB", 3)
+		r.require(s, time.Minute, 3, 5)
+
+		// The held messages are not at fault if they meet an outage.
+		r.refuse(everything)
+		_, err := s.letters.Drop(t.Context(), deadletters.Selection{})
+		s.must(err)
+		r.require(s, 5*time.Minute, 3, 4)
+		r.refuse(nil)
+		r.require(s, 2*time.Minute, 7, 0)
+		want(t, "order", [7]int(r.arrivals()), [...]int{5, 6, 7, 1, 2, 3, 4})
+	})
+}
+
+func TestProbeFindsAnotherKeyBeyondItsBatch(t *testing.T) {
+	withWebhook(t, streams.Policy{Poison: streams.BlockKey}, func(t *testing.T, s *site, r *refuser) {
+		r.refuse(firstOffset)
+		s.accept("t", "goodA", probeReach+10)
+		s.put("t", "goodB", 2)
+		r.require(s, 15*time.Second, 1, 0)
+		want(t, "the probe", r.arrivals()[0], probeReach+10)
+	})
+}
+
+func TestProbeSupersedesOlderValuesOfItsKey(t *testing.T) {
+	withWebhook(t, streams.Policy{Order: streams.LatestWins}, func(t *testing.T, s *site, r *refuser) {
+		r.refuse(func(body []byte) bool { return firstOffset(body) && len(r.stored) == 0 })
+		s.put("t", "good", 3)
+		r.require(s, time.Minute, 2, 0)
+		want(t, "order", [2]int(r.arrivals()), [...]int{1, 2})
+		want(t, "superseded", s.lost(streams.Superseded), 1)
+	})
+}
+
+func TestLiveTrackBorrowsAWitness(t *testing.T) {
+	withWebhook(t, streams.Policy{Order: streams.OrderKey}, func(t *testing.T, s *site, r *refuser) {
+		s.put("t", "good", 100)
+		pass(3 * time.Second)
+		s.put("t", "bad", 1)
+		pass(10 * time.Second)
+		r.refuse(everything) // so that the backlog is no witness
+		pass(2 * time.Minute)
+		r.refuse(nil)
+		pass(time.Minute)
+		s.put("t", "good", 10)
+		r.require(s, 2*time.Minute, 110, 1)
+	})
+}

@@ -1,0 +1,158 @@
+package lanes
+
+import (
+	"context"
+
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// This file supplies the messages from which a sender chooses a probe: a long batch, and one distant message. A read error only
+// costs the probe. The track meets it when it gets there.
+
+const (
+	// The size of that batch.
+	probeReach, probeReachBytes = 4096, 1 << 20
+	// maxScanned bounds the messages that one search for a distant message reads.
+	maxScanned = 1 << 17
+)
+
+// addDistant appends the message that the sender's forward.Lookahead selects, if there is one. It gets no fate.
+//
+// The main track cannot pass the live one. So if the live track has no message left, it borrows one of the main track,
+// which sends it again later.
+func (f *forwarder) addDistant(ctx context.Context, t *transmission, b *buffer) {
+	at := f.findDistant(t, b, t.track)
+	if at == 0 && t.track == liveTrack && f.cursor.Offset() >= t.from && !hasUntried(b.out[1:], f.lookahead[t.track]) {
+		at = f.findDistant(t, b, mainTrack)
+		t.borrowed = at
+	}
+	if at == 0 {
+		return
+	}
+	m := f.readOne(at)
+	if m == nil {
+		return
+	}
+	fate, err := f.fateOnTrack(ctx, t, m, f.lane.set.o.Letters.Concerns(f.lane.upstream, f.queue.Topic()))
+	if err != nil || fate != outgoing {
+		return
+	}
+	for len(b.out) > 1 && b.out[len(b.out)-1].QueueOffset > at { // offsets must rise
+		b.out = b.out[:len(b.out)-1]
+	}
+	if b.add(m, t.route.Transform, f.lane.set) == nil && f.overtaking != nil {
+		track := f.trackOf(m)
+		f.overtaking.reach[track] = max(f.overtaking.reach[track], at+1)
+	}
+}
+
+func hasUntried(ms []message.Message, ahead *forward.Lookahead) bool {
+	for i := range ms {
+		if !ahead.Tried[ms[i].QueueOffset] {
+			return true
+		}
+	}
+	return false
+}
+
+// readOne returns the message at an offset in memory of its own, or nil.
+func (f *forwarder) readOne(at int64) *message.Message {
+	var b buffer
+	_, err := b.fill(f.lane.set.read, f.queue, span{from: at, to: at + 1}, spool.Limit{Messages: 1, Bytes: 1})
+	if err != nil || len(b.read) == 0 {
+		return nil
+	}
+	return &b.read[0]
+}
+
+// findDistant returns the offset of a message of a track that the batch lacks, or 0.
+func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
+	ahead, rest := f.lookahead[t.track], span{from: t.to, to: f.allowedEnd(f.queue.DispatchedMax())}
+	if track != t.track {
+		rest.from = b.out[0].QueueOffset + 1
+	}
+	fits := func(offset int64, properties []byte) bool {
+		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wants(properties)
+	}
+	if t.policy.Poison == streams.BlockKey { // only the first message of a key may go, and those on the way hide their keys
+		keys := make(keyMap, keyMapBytes)
+		return f.findFirst(span{from: t.from, to: rest.to}, func(offset int64, properties []byte) bool {
+			key, _ := message.Property(properties, t.policy.OrderingKey)
+			defer keys.add(key)
+			return !keys.has(key) && fits(offset, properties)
+		})
+	}
+	if at := f.findFirst(span{from: max(rest.from, ahead.From), to: rest.to}, fits); at != 0 {
+		return at
+	}
+	return f.findLast(span{from: rest.from, to: min(rest.to, ahead.From)}, fits)
+}
+
+// findFirst returns the first offset in s whose message fits, or 0.
+func (f *forwarder) findFirst(s span, fits func(offset int64, properties []byte) bool) (found int64) {
+	var err error
+	for start := s.from; !s.empty() && s.from-start < maxScanned && found == 0 && err == nil; {
+		s.from, err = f.scan(s, func(offset int64, properties []byte) {
+			if found == 0 && fits(offset, properties) {
+				found = offset
+			}
+		})
+	}
+	return found
+}
+
+// findLast returns the last offset in s whose message fits, or 0.
+func (f *forwarder) findLast(s span, fits func(offset int64, properties []byte) bool) (found int64) {
+	for size := int64(1); !s.empty() && size < maxScanned && found == 0; size *= 2 {
+		f.findFirst(span{from: max(s.from, s.to-size), to: s.to}, func(offset int64, properties []byte) bool {
+			if fits(offset, properties) {
+				found = offset
+			}
+			return false
+		})
+		s.to -= size
+	}
+	return found
+}
+
+// reportBorrowed reports a stored probe that its own track will send again. After a power cut before that, the range of the
+// restart covers it.
+func (f *forwarder) reportBorrowed(t *transmission, p *forward.Probed) {
+	if ledger := t.entry.scheduler.deliveries; ledger != nil && p != nil && p.Stored && p.Offset == t.borrowed {
+		source := t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), mainTrack)
+		ledger.Report(source, p.Offset, p.Offset+1, forward.CauseUnanswered)
+	}
+}
+
+// probedValues are the stored probes of a latest-wins queue. Older values of their keys must not follow them. A restart forgets
+// them, but then sends the probes again too, so the newest value still arrives last.
+type probedValues struct {
+	newest newest
+	to     int64 // offset of the furthest
+}
+
+func (v probedValues) supersede(p *streams.Policy, m *message.Message) bool {
+	if m.QueueOffset >= v.to || p.Order != streams.LatestWins {
+		return false
+	}
+	key, _ := message.Property(m.Properties, p.OrderingKey)
+	return v.newest.supersedes(key, m.QueueOffset)
+}
+
+// noteProbed records a probe among the probedValues. p may be nil.
+func (f *forwarder) noteProbed(t *transmission, p *forward.Probed) {
+	if p == nil || !p.Stored || t.policy.Order != streams.LatestWins {
+		return
+	}
+	if f.probed.to <= f.cursor.Offset() {
+		f.probed.newest = newest{}
+	}
+	if m := f.readOne(p.Offset); m != nil {
+		key, _ := message.Property(m.Properties, t.policy.OrderingKey)
+		f.probed.newest.note(key, p.Offset)
+		f.probed.to = max(f.probed.to, p.Offset)
+	}
+}
