@@ -33,13 +33,15 @@ type Meter struct {
 	large       map[int]int // number of outstanding large requests, by size
 	timer       *time.Timer
 	armed       bool
-	movedAt     time.Time // time of the last progress
-	received    int64     // bytes that the peer had received at movedAt
-	answeredAt  int64     // bytes that had been written at the last response; see sampleLocked
-	small       int       // size of the largest other request since none was outstanding
-	mutedUntil  time.Time // see Mute
-	stalledAt   time.Time // when a connection was last closed
-	stalls      int       // since the last response to a large request
+	movedAt     time.Time     // time of the last progress
+	received    int64         // bytes that the peer had received at movedAt
+	answeredAt  int64         // bytes that had been written at the last response; see sampleLocked
+	small       int           // size of the largest other request since none was outstanding
+	mutedUntil  time.Time     // see Mute
+	stalledAt   time.Time     // when a connection was last closed
+	allowed     time.Duration // see Allow
+	exceeded    time.Duration // see Exceeded
+	stalls      int           // since the last response to a large request
 
 	// Bytes given to CountCompressed that writes have not used up.
 	counted, uncounted int64
@@ -59,6 +61,7 @@ func (m *Meter) Wrap(c net.Conn) net.Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.conn, m.movedAt, m.received, m.answeredAt, m.mutedUntil = w, time.Now(), 0, 0, time.Time{}
+	m.allowed, m.exceeded = 0, 0
 	m.connections++
 	return w
 }
@@ -99,14 +102,37 @@ func (m *Meter) End(size int) {
 	}
 	if m.outstanding == 0 { // compression has saved the rest, but the last write may not have returned yet
 		m.counted, m.uncounted = 0, min(m.uncounted, largeRequest)
+		m.allowed = 0
 	}
 }
 
-// Answered records a response, which restarts the timeout.
-func (m *Meter) Answered() {
+// Answered records a response, which restarts the timeout. It returns the time since the last progress, or 0 if
+// the size of the request explains that.
+func (m *Meter) Answered() (waited time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	before := m.movedAt
 	m.restartLocked()
+	waited = m.movedAt.Sub(before)
+	if waited <= m.timeout*time.Duration(m.largestLocked()/bytesPerTimeout) {
+		return 0
+	}
+	return waited
+}
+
+// Allow gives the server d to respond in place of the timeout, until no request is outstanding. It applies only once the
+// peer has received the oldest request, so a link that carries nothing is noticed as soon as without it.
+func (m *Meter) Allow(d time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.allowed = d
+}
+
+// Exceeded returns the time given to Allow if the Meter has closed the last connection at its end, and else 0.
+func (m *Meter) Exceeded() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.exceeded
 }
 
 // Mute records that the server will read nothing for d. That time does not count towards the timeout.
@@ -189,12 +215,18 @@ func (m *Meter) check() {
 	}
 	left := m.timeout
 	if m.conn != nil && !m.conn.closed.Load() { // a dial has its own timeout
-		if m.sampleLocked() && len(m.large) > 0 {
+		flushed, allowed := m.sampleLocked(), time.Duration(0)
+		if flushed && !m.conn.writing.Load() || m.received >= m.answeredAt+int64(m.largestLocked()) {
+			allowed = m.allowed
+		}
+		left = max(left, allowed)
+		if flushed && len(m.large) > 0 {
 			left += m.timeout * time.Duration(int64(m.largestLocked())<<m.stalls/bytesPerTimeout)
 		}
 		left -= min(time.Since(m.movedAt), time.Since(m.mutedUntil))
 		if left <= 0 {
 			m.stalledAt, m.stalls, left = time.Now(), min(m.stalls+1, maxDoublings), m.timeout
+			m.exceeded = allowed
 			_ = m.conn.Close()
 		}
 	}

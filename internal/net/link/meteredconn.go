@@ -16,6 +16,7 @@ type meteredConn struct {
 	meter   *Meter
 	socket  bool // the kernel can tell what the peer has received
 	written atomic.Int64
+	writing atomic.Bool
 	closed  atomic.Bool
 
 	link   *Link
@@ -32,6 +33,8 @@ type compressingConn interface {
 }
 
 func (c *meteredConn) write(p []byte) (n int, err error) {
+	c.writing.Store(true)
+	defer c.writing.Store(false)
 	for n < len(p) && err == nil {
 		var more int
 		more, err = c.Conn.Write(p[n:min(n+writeChunk, len(p))])

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/net/link"
@@ -28,10 +29,12 @@ type client struct {
 	pool    *pool
 	headers http.Header
 	secrets *strings.Replacer // masks them in text from the server
+
+	allowance *link.Allowance[forward.Source]
 }
 
 func newClient(o *Options, u *httpforward.URL, conns *pool) (*client, error) {
-	c := &client{url: u, pool: conns, headers: http.Header{}}
+	c := &client{url: u, pool: conns, headers: http.Header{}, allowance: link.NewAllowance[forward.Source](o.Timeout)}
 	secrets := []string{o.Password, o.Token}
 	add := func(name, value string) error {
 		c.headers.Add(name, value)
@@ -94,7 +97,8 @@ type call struct {
 	url    *url.URL
 	header http.Header
 	body   []byte
-	before func(*conn) // if not nil, runs before the request is written
+	source forward.Source // zero if the call has no messages
+	before func(*conn)    // if not nil, runs before the request is written
 
 	api        *httpapi.API // reads a 2xx response; nil if the call has no messages
 	redirected bool
@@ -137,7 +141,7 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		if call.before != nil {
 			call.before(conn)
 		}
-		resp, err := conn.exchange(ctx, c.newRequest(call), call)
+		resp, err := c.exchange(ctx, conn, call)
 		if err == nil && resp.StatusCode == http.StatusUnauthorized {
 			conn.close() // the next attempt must dial, which the Link slows down
 		}
@@ -152,6 +156,21 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		}
 		call.url, call.redirected = next, true
 	}
+}
+
+// exchange makes one request, and gives a slow server more time for the next.
+func (c *client) exchange(ctx context.Context, conn *conn, call call) (*reply, error) {
+	if call.header[httpforward.HeaderSource] != nil { // an input with cursors tells what it has stored, and gets no repeat
+		return conn.exchange(ctx, c.newRequest(call), call)
+	}
+	conn.meter.Allow(c.allowance.For(call.source))
+	resp, err := conn.exchange(ctx, c.newRequest(call), call)
+	if err == nil {
+		c.allowance.Answered(call.source, resp.waited)
+	} else if allowed := conn.meter.Exceeded(); allowed > 0 {
+		c.allowance.Exceeded(call.source, allowed)
+	}
+	return resp, err
 }
 
 // serverResponds tells a server from a proxy that has lost it. The request names no resource (RFC 9110, section 9.3.7).

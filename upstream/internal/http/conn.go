@@ -87,6 +87,7 @@ type reply struct {
 	start  []byte         // of the body of a failure
 	report httpapi.Report // in the body of a success
 	broken bool           // reading the body has failed
+	waited time.Duration  // the longest silence of the server
 }
 
 // exchange writes a request and returns its response. It closes the connection unless that can carry another request.
@@ -128,14 +129,13 @@ func (c *conn) readReply(req *http.Request, call call) (*reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.meter.Answered()
-	r, body := &reply{Response: resp}, &responseBody{in: resp.Body, left: maxResponse}
+	r, body := &reply{Response: resp, waited: c.meter.Answered()}, &responseBody{in: resp.Body, left: maxResponse}
 	if resp.Header.Get("Content-Encoding") == "gzip" && resp.ContentLength != 0 { // a configured header may ask for it
 		body.in, body.err = gzip.NewReader(resp.Body)
 	}
 	progress := func() {
 		c.limit.N, body.left = maxResponse, maxResponse
-		c.meter.Answered()
+		r.waited = max(r.waited, c.meter.Answered())
 	}
 	switch {
 	case resp.StatusCode >= http.StatusMultipleChoices:
@@ -148,6 +148,9 @@ func (c *conn) readReply(req *http.Request, call call) (*reply, error) {
 		}
 	}
 	r.broken = body.broken()
+	if !r.broken {
+		r.waited = max(r.waited, c.meter.Answered())
+	}
 	return r, nil
 }
 

@@ -72,7 +72,7 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forwa
 		}
 		return r, nil
 	}
-	r.call = call{method: http.MethodPost, header: http.Header{httpforward.HeaderEdge: {d.Ledger().Edge()}}}
+	r.call = call{method: http.MethodPost, source: p.t.Source, header: http.Header{httpforward.HeaderEdge: {d.Ledger().Edge()}}}
 	n := 0
 	if d.o.Lines || d.o.Raw || r.ticketed {
 		n, err = r.fillLines(ms[:min(len(ms), maxLines)])

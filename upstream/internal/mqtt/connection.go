@@ -63,6 +63,7 @@ type connection struct {
 
 // A flight is a message that the server has not acknowledged.
 type flight struct {
+	waited   time.Duration // the longest silence of the server while it was the oldest
 	request  *request
 	slot     int
 	size     int
@@ -117,7 +118,8 @@ func (c *connection) closeLocked(cause error) {
 	case c.err != nil:
 		return
 	case c.meter.StalledSince(c.opened):
-		cause = fmt.Errorf("%w from %s within %s", forward.ErrUnanswered, c.server.Address, c.timeout)
+		cause = fmt.Errorf("%w from %s within %s", forward.ErrUnanswered, c.server.Address, max(c.timeout, c.meter.Exceeded()))
+		c.raiseAllowanceLocked()
 	case forward.ClosedByPeer(cause):
 		cause = fmt.Errorf("the connection to %s was closed: %w", c.server.Address, cause)
 	}
@@ -173,6 +175,9 @@ func (c *connection) publishLocked(p *publication, r *request, slot int) bool {
 	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, stored: p.stored, retain: p.retain, id: id})
 	r.sentLocked(slot)
 	c.meter.Begin(p.size())
+	if len(c.flights) == 1 {
+		c.allowOldestLocked()
+	}
 	c.buffered.Notify()
 	return true
 }
@@ -186,6 +191,9 @@ func (c *connection) resolveLocked(i int, status forward.Status, err error) {
 		c.flights = slices.Delete(c.flights, i, i+1)
 	}
 	c.meter.End(f.size)
+	if i == 0 && len(c.flights) > 0 {
+		c.allowOldestLocked()
+	}
 	f.request.resolvedLocked(&f, status, err)
 	c.room.Notify()
 }
@@ -332,7 +340,7 @@ func (c *connection) acknowledgeLocked(kind byte, id uint16, r reason) {
 	}
 	// Responses to later messages must not hide that the oldest gets none, unless its PUBREL is queued behind them.
 	if i == 0 || c.flights[0].released {
-		c.meter.Answered()
+		c.answeredLocked(i == 0 && kind != packets.PUBREC)
 	}
 	f := &c.flights[i]
 	f.dropped = f.dropped || r.code == codeNoSubscribers && !f.retain

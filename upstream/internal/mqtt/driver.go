@@ -51,12 +51,13 @@ type Options struct {
 // A Driver publishes to an MQTT server. It connects when it is first used, and again after each failure.
 type Driver struct {
 	*forward.Core
-	o       Options
-	version version // 0: auto
-	topic   template.Template
-	servers []*server
-	link    *link.Link
-	meters  [maxConnections]*link.Meter
+	o         Options
+	version   version // 0: auto
+	topic     template.Template
+	servers   []*server
+	link      *link.Link
+	meters    [maxConnections]*link.Meter
+	allowance *link.Allowance[forward.Source]
 
 	dialing longlock.Attempt          // its holder may open a connection
 	dialed  [maxConnections]time.Time // end of the last handshake of each client id; guarded by dialing
@@ -90,6 +91,7 @@ func New(o Options) (*Driver, error) {
 	for _, s := range servers {
 		d.servers = append(d.servers, newServer(s, o.TLS))
 	}
+	d.allowance = link.NewAllowance[forward.Source](o.Timeout)
 	for i := range d.meters {
 		d.meters[i] = link.NewMeter(o.Timeout)
 	}
