@@ -72,8 +72,11 @@ func (s Status) Problems() []health.Problem {
 // problem returns the problem of an upstream or a lane in one of stateKinds.
 func (s State) problem(subject, name, reason string) health.Problem {
 	p := stateKinds[s].Problemf(subject, "%s is %s%s", name, s, health.Because(reason))
-	if remedy := health.Remedy(reason); s == Offline && remedy != "" {
-		p.Fix = remedy + " Messages wait in the spool."
+	if s == Offline {
+		remedy := health.Remedy(reason)
+		if remedy != "" {
+			p.Fix = remedy + " Messages wait in the spool."
+		}
 	}
 	if s == Offline || s == Stalled {
 		p.Failure = string(s) + ": " + reason

@@ -32,7 +32,7 @@ func (n *Node) configProblems() []health.Problem {
 	if needsRestart(err) {
 		p.Fix = "Restart the process to apply the file, or undo the change."
 	}
-	return []health.Problem{p}
+	return append(health.List{p}, n.secretProblems()...)
 }
 
 func (n *Node) secretProblems() (found health.List) {
