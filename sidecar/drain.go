@@ -18,7 +18,8 @@ const (
 
 // Drain waits until no accepted message is undelivered, and ends the upstreams' back-offs meanwhile. The inputs
 // stay open, and their messages are waited for too. If ctx ends first, the sidecar stops, or only an operator can
-// clear the rest, it returns the number of undelivered messages and an error that names their kinds.
+// clear the rest, it returns the number of undelivered messages and an error that names their kinds. It retries a
+// refused message until ctx ends, because the server may recover, and then names it.
 func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 	defer s.lanes.SuspendLinger()()
 	var retried time.Time
@@ -36,7 +37,7 @@ func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 			if left = s.undelivered(); left.Total == 0 {
 				return 0, nil
 			}
-			return left.Total, fmt.Errorf("%w; %w", ctx.Err(), left.Err())
+			return left.Total, fmt.Errorf("%w; %w", ctx.Err(), errors.Join(left.Err(), s.monitor.Snapshot().WaitingErr()))
 		}
 	}
 	return left.Total, errors.New("the sidecar has stopped or is no longer the master")

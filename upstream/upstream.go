@@ -160,6 +160,7 @@ const (
 	CauseNewEpoch     Cause = "new-epoch"     // the spool is not the one that the broker knew
 	CauseFailover     Cause = "failover"      // sent to another upstream after this one may have stored them
 	CauseReplay       Cause = "replay"        // sent again by an operator, or with lost messages among them
+	CauseSkipped      Cause = "skipped"       // made a dead letter by an operator after an unknown outcome
 	CauseUpstreamLost Cause = "upstream-lost" // acknowledged, and the broker no longer knows of it
 	CauseNotDurable   Cause = "not-durable"   // stored, but not flushed or not replicated
 	CauseNoSubscriber Cause = "no-subscriber" // acknowledged, and dropped because nobody subscribes

@@ -37,7 +37,7 @@ func TestCommandsForAnEdgeAtTheCore(t *testing.T) {
 
 	for _, line := range []string{
 		"config show", "config show --json", "gaps", "gaps --stream x", "dlq list", "dlq show 7", "dlq replay --all", "dlq drop 7",
-		"status dismiss", "reconcile", "upstream list", "upstream drain core", "upstream profile core lte",
+		"status dismiss", "reconcile", "upstream list", "upstream drain core", "upstream profile core lte", "upstream skip core",
 	} {
 		if remote, local := atCore(line+" --edge a"), call(t, environ, append(strings.Fields(line), "-c", edge)...); remote != local {
 			t.Errorf("%s gives %+v at the core, and %+v at the edge", line, remote, local)

@@ -75,6 +75,8 @@ var undoneCommands = map[string]string{
 	"gaps --stream nosuch": "default, shop", "gaps --stream orders --json": "orders",
 	"upstream drain nosuch": "nosuch", "upstream profile nosuch default": "nosuch", "upstream profile core nosuch": "nosuch",
 	"upstream transfer nosuch core": "nosuch", "upstream discard nosuch --yes": "nosuch", "upstream dismiss nosuch": "nosuch",
+	"upstream skip nosuch": "nosuch", "upstream skip core": "nothing was skipped", "upstream skip core --offset 1": "needs --topic",
+	"upstream skip core --queue -1": "negative", "upstream skip core --topic=": "empty", "upstream skip core --generation 1": "needs --offset",
 	"upstream replay nosuch --since 1h": "nosuch", "upstream replay core --since 1h --topic nosuch": "nosuch",
 	"reconcile --upstream nosuch": "no route", "reconcile --topic nosuch": "no route", "simulate --rate nosuch=1/s:1B": "nosuch",
 	"route nosuch": "nosuch", "topic describe nosuch": "nosuch", "topic update nosuch --perm r": "nosuch", "topic delete nosuch": "nosuch",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,7 @@ type statusCommand struct {
 	json, watch, drain, check bool
 	interval                  time.Duration
 
+	began     time.Time // of the first report, by the sidecar's clock
 	refusedAt time.Time // of the first report in which the core refuses the edge
 }
 
@@ -91,6 +93,7 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 		if err == nil {
 			if s.drain {
 				left = r.Sidecar.Remaining()
+				s.began = cmp.Or(s.began, r.Time)
 			}
 			if done, err := s.outcome(ctx, r); done {
 				return err
@@ -119,6 +122,8 @@ func (s *statusCommand) outcome(ctx context.Context, r *monitor.Report) (done bo
 			s.refusedAt = time.Now()
 		}
 		return time.Since(s.refusedAt) > admissionWait, fmt.Errorf("%d undelivered, and the edge has to join again before it can forward them", r.Sidecar.Remaining().Total)
+	case s.drain && r.Sidecar.ExhaustedSince(s.began):
+		err = s.ctl.completeError(errors.Join(r.Sidecar.Remaining().Err(), r.Sidecar.WaitingErr()))
 	case s.watch:
 		return false, nil
 	}
@@ -140,7 +145,7 @@ func (s *statusCommand) show(w io.Writer, r *monitor.Report, failure error) erro
 	case failure != nil:
 		text = failure.Error() + "\n"
 	default:
-		text = renderStatus(r, &s.view)
+		text = s.ctl.completeCommands(renderStatus(r, &s.view))
 	}
 	if s.watch {
 		w = unescaped(w)

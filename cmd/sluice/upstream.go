@@ -22,7 +22,7 @@ func newUpstream(s streams) *cobra.Command {
 	cmd := group("upstream", "Manage a running sidecar's upstreams and their backlogs",
 		"  sluice upstream list\n  sluice upstream profile core lte")
 	cmd.AddCommand(newUpstreamList(), newUpstreamProfile(), newUpstreamDrain(), newUpstreamTransfer(), newUpstreamDiscard(s),
-		newUpstreamReplay(), newUpstreamDismiss(s))
+		newUpstreamReplay(), newUpstreamDismiss(s), newUpstreamSkip())
 	return cmd
 }
 
@@ -110,7 +110,8 @@ func newUpstreamDrain() *cobra.Command {
 		Short: "Retry an upstream now, and wait until it has all accepted messages",
 		Long: `Retry an upstream now, and wait until it has all messages accepted so far, including delayed messages and open
 transactions. Its rate limit, its budget and the pace of an MQTT backlog still apply. The command fails once the rest
-needs an operator, as dead letters do. For ten minutes after a success, a reload is allowed to remove the upstream.`,
+needs an operator, as dead letters do, or waits behind a refused message with nothing else left to try.
+For ten minutes after a success, a reload is allowed to remove the upstream.`,
 		Example: "  sluice upstream drain core --timeout 10m",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -119,16 +120,19 @@ needs an operator, as dead letters do. For ten minutes after a success, a reload
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
-		for _, c := range explainWait(ctx, cmd.ErrOrStderr(), ctl, args[0]).Without(undelivered.Backlog, undelivered.Unsorted).Counts {
+		left, _ := explainWait(ctx, cmd.ErrOrStderr(), ctl, args[0])
+		for _, c := range left.Without(undelivered.Backlog, undelivered.Unsorted).Counts {
 			if !c.NeedsOperator {
 				fmt.Fprintf(cmd.ErrOrStderr(), "sluice: waiting for %s\n", c)
 			}
 		}
 		n, err := orderLanes(ctx, ctl, "drain", lanes.Order{Upstream: args[0]})
 		if err != nil && ctx.Err() != nil {
-			return errors.Join(fmt.Errorf("%s is not drained yet", args[0]), explainWait(cmd.Context(), cmd.ErrOrStderr(), ctl, args[0]).Err())
-		} else if err != nil {
-			return err
+			left, waiting := explainWait(cmd.Context(), cmd.ErrOrStderr(), ctl, args[0])
+			err = errors.Join(fmt.Errorf("%s is not drained yet", args[0]), left.Err(), waiting.Err())
+		}
+		if err != nil {
+			return ctl.completeError(err)
 		}
 		return printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n}, "%s is drained: %s had been waiting", args[0], messageCount(n))
 	}
@@ -136,17 +140,21 @@ needs an operator, as dead letters do. For ten minutes after a success, a reload
 }
 
 // explainWait prints what throttles an upstream, and returns what waits for it. That is empty if the sidecar does not respond.
-func explainWait(ctx context.Context, out io.Writer, ctl *controlFlags, upstream string) undelivered.Summary {
+func explainWait(ctx context.Context, out io.Writer, ctl *controlFlags, upstream string) (left undelivered.Summary, waiting lanes.Waiting) {
 	r, err := fetchStatus(ctx, ctl)
 	if err != nil || r.Sidecar == nil {
-		return undelivered.Summary{}
+		return left, waiting
 	}
 	for _, u := range r.Sidecar.Upstreams {
-		if u.Name == upstream && u.State == lanes.Throttled {
+		if u.Name != upstream {
+			continue
+		}
+		waiting = u.Waiting
+		if u.State == lanes.Throttled {
 			fmt.Fprintf(out, "sluice: %s is throttled: %s\n", upstream, u.LastError)
 		}
 	}
-	return r.Sidecar.Remaining().For(upstream)
+	return r.Sidecar.Remaining().For(upstream), waiting
 }
 
 func newUpstreamTransfer() *cobra.Command {

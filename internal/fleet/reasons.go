@@ -69,7 +69,8 @@ var reasons = []Problem{
 	{"dead-letters-full", Failing, "Cannot forward: too many dead letters", "Run 'sluice dlq replay --all --edge ID', or drop some."},
 	{"join-needed", Failing, "Cannot forward: it has to join again", "Let it in with 'sluice edge admit'."},
 	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check that its topics exist and are permitted. 'sluice status --edge ID' has the error."},
-	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status."},
+	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status. 'sluice status --edge ID' has the error."},
+	{"message-waiting", Failing, "Cannot forward a queue: an upstream does not accept its first message", askEdge},
 	{codeHalted, Failing, "Cannot forward", askEdge},
 	{codeQuiet, Failing, "No contact", "Check its power, link and credentials. If it is retired, run 'sluice edge forget'."},
 
@@ -79,6 +80,7 @@ var reasons = []Problem{
 	{codeHostReplaced, Warning, "A host that was replaced under this id is running", "'sluice edge admit' lets the evicted host deliver its messages. With --id, it becomes an edge again."},
 	{"edge-cloned", Warning, "Another sidecar has its id", "Give each its own id."},
 	{codeClonesInTurn, Warning, "Clones of it connect in turns", "Retire one, or run both at once and give the refused one its own id with 'sluice edge admit'. If you have made no copy, revoke the edge."},
+	{"message-cut-off", Warning, "Its link keeps breaking during a large message", askEdge},
 	{"route-blocked", Warning, "Keys wait behind a dead letter", "Run 'sluice dlq replay --all --edge ID', or drop the dead letter."},
 	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list --edge ID' says why they were rejected. Drop them, or run 'sluice dlq replay --all --edge ID'."},
 	{"orphaned-backlog", Warning, "Has a backlog for a removed upstream", "Restore the route, or run 'sluice upstream transfer FROM TO --edge ID'."},

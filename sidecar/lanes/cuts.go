@@ -14,7 +14,8 @@ const (
 )
 
 var messageCutOff = health.Kind{Code: "message-cut-off", Severity: health.Degraded,
-	Fix: "The message stays in the spool. Provide a faster or steadier link, and run 'sluice upstream drain' to try at once. Send such data in smaller parts."}
+	Fix: "The message stays in the spool. Provide a faster or steadier link, and run 'sluice upstream drain' to try at once. Send such data in smaller parts. " +
+		"To let its queue go on without it, make it a dead letter."}
 
 // A cutMessage is a large message during whose upload the link has broken. An attempt takes the link from all other
 // topics until the next cut. So from the second cut on, messages of at least its size pause for twice the time that
@@ -83,6 +84,7 @@ func (all cutMessages) problems(upstream string) (found health.List) {
 			found.Addf(messageCutOff, upstream+"/"+q.Topic(),
 				"the link to %s keeps breaking before a message of %d bytes has passed (topic %s, queue %d, offset %d); its queue waits",
 				upstream, m.bytes, q.Topic(), q.ID(), m.offset)
+			found[len(found)-1].Command = m.forwarder.skipCommand(m.offset)
 		}
 	}
 	return found

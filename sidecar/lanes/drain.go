@@ -19,7 +19,8 @@ const (
 )
 
 // Drain ends an upstream's back-off and waits until it has all messages that were accepted before the call. It
-// returns the number of those that were undelivered. It fails once the rest needs an operator.
+// returns the number of those that were undelivered. It fails once the rest needs an operator, or
+// waits behind refused messages with nothing else left to try.
 func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error) {
 	k, err := s.scheduler(name)
 	if err != nil {
@@ -107,6 +108,8 @@ func (d *drain) poll(ctx context.Context) (done bool, err error) {
 		return false, fmt.Errorf("%s is not drained: %w", d.name, outside.Err())
 	case passed && orphan != "":
 		return false, fmt.Errorf("no route leads from %s to %s; configure it again, or use transfer or discard", orphan, d.name)
+	case !passed:
+		return false, d.blocked()
 	}
 	return passed, nil
 }

@@ -65,12 +65,13 @@ type activity struct {
 	probes    [2]bool               // by track: the sender has asked for a probe
 	lookahead [2]*forward.Lookahead // by track: and for a distant message with it
 	probed    probedValues
-	starting  bool   // a batch is being read or given to the sender
-	dormant   bool   // the last plan found no backlog, and no failure to remember
-	paused    bool   // by an operator's action
-	liveNext  bool   // a permit for live data is meant for the live track
-	restarts  uint8  // consecutive results with forward.ErrRestart
-	sentVia   *entry // that got the last batch
+	blockers  [2]*blocker // by track
+	starting  bool        // a batch is being read or given to the sender
+	dormant   bool        // the last plan found no backlog, and no failure to remember
+	paused    bool        // by an operator's action
+	liveNext  bool        // a permit for live data is meant for the live track
+	restarts  uint8       // consecutive results with forward.ErrRestart
+	sentVia   *entry      // that got the last batch
 
 	// After a rejection, the messages in flight behind it are wasted. So their number is limited to
 	// the messages that were settled since the rejection before.
@@ -208,6 +209,9 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 	if !d.live && !d.backlog {
 		if d.unsent == 0 {
 			f.interrupted.Store(false)
+		}
+		if f.cursor.Offset() >= end {
+			f.dropBlockersLocked()
 		}
 		if failing := f.entries.withdraw(); f.idleLocked() {
 			f.fault, f.dormant = nil, !failing && f.via.Load() == &f.entries[0] && f.cursor.Offset() == end

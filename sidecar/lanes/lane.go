@@ -21,6 +21,8 @@ type lane struct {
 	// added says that a reload created the lane's cursors. Guarded by Set.mu.
 	added bool
 
+	acceptedAfter atomic.Int64 // nanoseconds from Set.opened to the last acknowledgement
+
 	mu     sync.Mutex // a leaf
 	counts Counts
 	rate   float64 // settled messages per second, at rateAt

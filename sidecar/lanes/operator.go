@@ -171,9 +171,10 @@ type Outcome struct {
 }
 
 // Mount adds GET /v1/upstreams, which answers with a Status, and below it POST profile, drain,
-// transfer, discard, replay and dismiss. They ask for no credentials.
+// transfer, discard, replay, dismiss and skip. They ask for no credentials.
 func (s *Set) Mount(mux *http.ServeMux) {
 	mux.Handle("GET /v1/upstreams", control.Handle(func(*http.Request) (any, error) { return s.Status(), nil }))
+	mux.Handle("POST /v1/upstreams/skip", control.Handle(s.serveSkip))
 	for verb, do := range map[string]func(context.Context, Order) (int64, error){
 		"profile":  func(_ context.Context, o Order) (int64, error) { return 0, s.SetProfile(o.Upstream, o.Profile) },
 		"drain":    func(ctx context.Context, o Order) (int64, error) { return s.Drain(ctx, o.Upstream) },

@@ -60,6 +60,9 @@ func (s Status) Problems() []health.Problem {
 			found = append(found, l.State.problem(l.Upstream+"/"+l.Topic, "the route of "+l.Topic+" to "+l.Upstream, l.LastError))
 		}
 	}
+	for i := range s.Upstreams {
+		found = withWaiting(found, &s.Upstreams[i])
+	}
 	for _, o := range s.Orphans {
 		if o.Backlog > 0 {
 			found.Addf(orphanedBacklog, o.Upstream+"/"+o.Topic,

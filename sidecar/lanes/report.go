@@ -15,7 +15,8 @@ import (
 // A snapshot is the state of a forwarder that can be read without its lock, which is held over disk I/O.
 type snapshot struct {
 	position
-	fault condition // zero without a local error
+	fault    condition // zero without a local error
+	blockers [2]*blocker
 }
 
 // A condition is a state with its start and its reason.
@@ -30,11 +31,11 @@ func (s State) worse(than State) bool {
 }
 
 func (f *forwarder) publishLocked() {
-	if len(f.splits) == 0 && f.fault == nil {
+	if len(f.splits) == 0 && f.fault == nil && f.blockers == [2]*blocker{} {
 		f.shown.Store(nil)
 		return
 	}
-	s := &snapshot{position: f.position}
+	s := &snapshot{position: f.position, blockers: f.blockers}
 	if f.fault != nil {
 		s.fault = condition{Stalled, f.fault.since, f.fault.err.Error()}
 		if segment.NoSpace(f.fault.err) {
@@ -188,6 +189,7 @@ func (s *Set) Status() Status {
 	for _, name := range slices.Sorted(maps.Keys(plan.schedulers)) {
 		u := plan.schedulers[name].status()
 		u.Backlog, u.TransferTo, u.Unreplayable = backlog[name], history[name].Heir, s.unreplayable(plan.schedulers[name].sender.Load().Stats().Ranges)
+		u.Waiting = plan.schedulers[name].waiting(lanes, u.Backlog)
 		status.Upstreams = append(status.Upstreams, u)
 	}
 	status.Orphans = s.orphans(func(name, topic string) bool { return !plan.rules.join(name, topic) })

@@ -38,6 +38,7 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 		t.cutShort, f.probes[t.track] = err != nil || r.Err != nil, r.Probe && err == nil
 		f.lookahead[t.track] = r.Lookahead
 		f.noteProbed(t, r.Probed)
+		f.trackBlockerLocked(t, r)
 	} else if void {
 		f.lane.count(t.entry.scheduler, Counts{Sent: int64(t.outgoing)}, 0)
 	}

@@ -75,6 +75,7 @@ type UpstreamStatus struct {
 	Sender       upstream.Stats   `json:"sender"`                 // reset when the sender is replaced
 	TransferTo   string           `json:"transfer_to,omitempty"`  // the upstream that takes over when this one's lanes go
 	Unreplayable int64            `json:"unreplayable,omitempty"` // possibly lost messages that the spool no longer has
+	Waiting      Waiting          `json:"waiting,omitzero"`
 	Counts
 }
 

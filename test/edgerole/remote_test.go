@@ -47,6 +47,7 @@ func TestOwnerAndRightsDecideOnCallsOfAnEdge(t *testing.T) {
 		wantText(t, c.admin.callEdge("unpinned", "GET /v1/status"), "error: ")
 		wantText(t, c.admin.callEdge("shown", "GET /v1/status"), `"status":"ok"`)
 		wantText(t, c.admin.callEdge("shown", "POST /v1/status/dismiss"), "sidecar.remote: read")
+		wantText(t, c.admin.callEdge("shown", "POST /v1/upstreams/skip"), "sidecar.remote: read")
 
 		viewer := c.user("viewer", "Topic:*")
 		wantText(t, viewer.callEdge("open", "GET /v1/status"), "no permission")

@@ -47,7 +47,7 @@ var (
 	}
 	outageProblems = []string{
 		"starting", "disk-slow", "namesrv-unreachable", "enrollments-awaited",
-		"upstream-offline", "upstream-stalled", "downlink-offline", "downlink-blocked",
+		"upstream-offline", "upstream-stalled", "message-waiting", "downlink-offline", "downlink-blocked",
 	}
 )
 

@@ -53,6 +53,11 @@ func (n *Node) drain(ctx context.Context, limit time.Duration) {
 	if left, err := s.Drain(ctx); err != nil {
 		n.log.Warn("drain incomplete; undelivered messages stay in the store", "backlog", left, "reason", cmp.Or(context.Cause(ctx), err),
 			"kinds", s.Status().Remaining().Counts)
+		for _, u := range s.Status().Upstreams {
+			for _, m := range u.Waiting.Messages {
+				n.log.Warn("a message blocks its queue", "upstream", u.Name, "topic", m.Topic, "queue", m.Queue, "offset", m.Offset, "reason", m.Reason)
+			}
+		}
 		return
 	}
 	n.log.Info("drained")

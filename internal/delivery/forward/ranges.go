@@ -30,6 +30,7 @@ const (
 	CauseNewEpoch     Cause = "new-epoch"     // the spool is not the one that the broker knew
 	CauseFailover     Cause = "failover"      // sent to another upstream after this one may have stored them
 	CauseReplay       Cause = "replay"        // sent again by an operator, or with lost messages among them
+	CauseSkipped      Cause = "skipped"       // made a dead letter by an operator after an unknown outcome
 	CauseUpstreamLost Cause = "upstream-lost" // acknowledged, and the broker no longer knows of it
 	CauseNotDurable   Cause = "not-durable"   // stored, but not flushed or not replicated
 	CauseNoSubscriber Cause = "no-subscriber" // acknowledged, and dropped because nobody subscribes
@@ -62,6 +63,8 @@ func (r *Range) consequence() string {
 		return "the upstream has not flushed or replicated messages and may lose them"
 	case r.Cause == CauseNoSubscriber:
 		return "the upstream drops messages because nobody subscribes to them"
+	case r.Cause == CauseSkipped:
+		return "a skipped message may be upstream already, so a replay may duplicate it"
 	case r.Unresolved:
 		return "the upstream has lost messages that are not sent again automatically"
 	case r.Cause == CauseUpstreamLost:

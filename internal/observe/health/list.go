@@ -155,6 +155,10 @@ func (l List) Render(lines []string) string {
 			shown[p.Kind] = true
 			wrap(&out, "        ", "["+p.Code+"] "+p.Fix)
 		}
+		if p.Command != "" { // on one line, so that it can be pasted
+			words := strings.FieldsFunc(p.Command, func(r rune) bool { return !unicode.IsPrint(r) })
+			out.WriteString("           " + strings.Join(words, " ") + "\n")
+		}
 		if explained.Detail != "" {
 			wrap(&out, "        ", "Detail: "+explained.Detail)
 		}

@@ -67,6 +67,8 @@ type Problem struct {
 	Subject string `json:"subject,omitempty"` // the file, upstream or other object that has it; may be empty
 	Cause   string `json:"cause"`             // what happened and its consequence; it names the subject
 	Role    string `json:"role,omitempty"`    // set by List.Of; empty for the main role and the process
+	// Command is a complete command line for the last step that Fix describes. It may be empty.
+	Command string `json:"command,omitempty"`
 	// Failure is the cause without the subject's name. It is set only if a configuration may be at fault: a reload
 	// after which a working subject has such a problem is rolled back.
 	Failure string `json:"-"`

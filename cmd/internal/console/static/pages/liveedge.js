@@ -48,6 +48,9 @@ function reload(live) {
 const forCore = (text, e) => visible(text).replace(REMOTE_COMMAND, (_, command) =>
   (e.remote === "read" && CHANGING_COMMAND.test(command) ? `'${command}' on the edge` : `'${command} --edge ${e.id}'`));
 
+// withEdgeFlag is forCore for a problem's complete command, which changes the edge.
+const withEdgeFlag = (p, e) => (p.command && e.remote !== "read" ? { ...p, command: `${p.command} --edge ${e.id}` } : p);
+
 // whyReadOnly returns the reason for offering no change, or null.
 function whyReadOnly(e, status) {
   if (!status.may_manage) return "changes need the action Update on the cluster";
@@ -91,7 +94,7 @@ function details(e, live) {
   const problems = status.health.items ?? [];
   const question = `Dismiss all losses of edge ${e.id}, including any since the last refresh? This brings no message back.`;
   return [
-    problems.map((p) => problem(p, !readOnly && shortcut(p), (text) => forCore(text, e))),
+    problems.map((p) => problem(withEdgeFlag(p, e), !readOnly && shortcut(p), (text) => forCore(text, e))),
     omitted(status.health, "status", e),
     problems.length > 0 && muted("A command without --edge needs a shell on the edge, unless the text names another host."),
     readOnly && muted(`Read-only: ${readOnly}.`),

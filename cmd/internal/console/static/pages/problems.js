@@ -13,5 +13,6 @@ export function problem(p, shortcut, show = visible) {
   const tone = p.code === "standby" ? "muted" : TONES[p.severity];
   return el("div", { class: `note ${tone}` },
     el("span", {}, el("b", {}, show(p.sentence)), p.code && [el("br"), muted(show(`[${p.code}] ${p.fix} `)), shortcut]),
+    Boolean(p.command) && el("pre", {}, visible(p.command)),
     errorDetail(p.detail));
 }
