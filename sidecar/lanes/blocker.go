@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -58,14 +59,12 @@ func (f *forwarder) trackBlockerLocked(t *transmission, r forward.Result) {
 }
 
 func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset int64) *blocker {
+	before := cmp.Or(f.blockers[t.track], &blocker{since: time.Now()})
 	b := &blocker{
-		forwarder: f, cursor: f.cursor, track: t.track, offset: offset, since: time.Now(),
-		refused: r.Blocked != nil, paused: forward.RetryAfter(r.Err) > 0,
+		forwarder: f, cursor: f.cursor, track: t.track, offset: offset,
+		since: before.since, sentAt: before.sentAt, refused: r.Blocked != nil,
 	}
-	if before := f.blockers[t.track]; before != nil {
-		b.since, b.sentAt = before.since, before.sentAt
-		b.paused = b.paused || before.paused && errors.Is(r.Err, forward.ErrRestart)
-	}
+	b.paused = forward.RetryAfter(r.Err) > 0 || before.paused && errors.Is(r.Err, forward.ErrRestart)
 	if !t.looksAhead {
 		b.sentAt = later(b.sentAt, t.sentAt)
 	}
@@ -85,10 +84,16 @@ func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset i
 		b.overdue = b.since.Add(stallAfter)
 		b.suspect = errors.Is(r.Err, forward.ErrUnanswered) || !forward.Forbidden(r.Err) && health.Remedy(b.reason) == ""
 		return b
+	case r.Blocked.OthersPass: // it needs no operator
+		b.overdue, b.suspect = b.since.Add(stallAfter), true
+		return b
 	}
 	b.overdue, b.suspect = b.since.Add(briefRefusal), true
-	if r.Blocked.Exhausted && !r.Blocked.OthersPass && t.entry == &f.entries[len(f.entries)-1] {
-		b.exhaustedTo = f.queue.DispatchedMax()
+	if r.Blocked.Exhausted && t.entry == &f.entries[len(f.entries)-1] {
+		b.exhaustedTo = before.exhaustedTo
+		if t.looksAhead { // only a probe sees new messages
+			b.exhaustedTo = f.queue.DispatchedMax()
+		}
 	}
 	return b
 }
@@ -145,7 +150,7 @@ func (all entries) forgetFailures(b *blocker) {
 	for i := range all {
 		e, s := &all[i], all[i].scheduler
 		s.mu.Lock()
-		e.retry, e.pauses, e.largeBytes = nil, nil, 0
+		e.retry, e.pauses, e.largeBytes, e.restUntil = nil, nil, 0, time.Time{}
 		s.cut = slices.DeleteFunc(s.cut, b.is)
 		if s.live.empty() && s.backlog.empty() && len(s.resting) == 0 {
 			s.pauses = nil

@@ -12,6 +12,23 @@ const drainPeriod = 5 * time.Second
 // pause stops forwarders and waits until they have no batch in flight. resume restarts them from their
 // cursors, and must be called even if there is an error. The caller holds operating.
 func (s *Set) pause(forwarders []*forwarder) (resume func(), err error) {
+	err = s.quiesce(forwarders)
+	return func() {
+		for _, f := range forwarders {
+			f.lock()
+			f.interrupted.Store(true)
+			f.paused, f.notBefore, f.restarts, f.fault = false, time.Time{}, 0, nil
+			if f.idleLocked() {
+				f.resetLocked()
+			}
+			f.unlock()
+			f.wake()
+		}
+	}, err
+}
+
+// quiesce marks forwarders as paused, and waits until they have no batch in flight.
+func (s *Set) quiesce(forwarders []*forwarder) (err error) {
 	paused := make(map[client]bool, len(forwarders))
 	for _, f := range forwarders {
 		f.lock()
@@ -27,18 +44,7 @@ func (s *Set) pause(forwarders []*forwarder) (resume func(), err error) {
 			err = errors.New("a batch in flight does not end; try again")
 		}
 	}
-	return func() {
-		for _, f := range forwarders {
-			f.lock()
-			f.interrupted.Store(true)
-			f.paused, f.notBefore, f.restarts, f.fault = false, time.Time{}, 0, nil
-			if f.idleLocked() {
-				f.resetLocked()
-			}
-			f.unlock()
-			f.wake()
-		}
-	}, err
+	return err
 }
 
 // suspendReplaced stops the schedulers whose senders are not among upstreams, and waits up to drainPeriod

@@ -49,12 +49,20 @@ func (s *Set) Skip(ctx context.Context, o SkipOrder) (Skipped, error) {
 	if err != nil {
 		return Skipped{}, err
 	}
-	resume, err := s.pause([]*forwarder{b.forwarder})
-	defer resume()
+	defer b.forwarder.unpause()
+	err = s.quiesce([]*forwarder{b.forwarder})
 	if err != nil {
 		return Skipped{}, err
 	}
 	return b.forwarder.skip(ctx, b)
+}
+
+// unpause lets the forwarder go on with all that it knows. A reset would send old values after a stored probe of their key.
+func (f *forwarder) unpause() {
+	f.lock()
+	f.paused, f.notBefore = false, time.Time{}
+	f.unlock()
+	f.wake()
 }
 
 func (s *Set) selectBlocker(o SkipOrder) (*blocker, error) {
@@ -105,7 +113,13 @@ func (f *forwarder) skip(ctx context.Context, b *blocker) (Skipped, error) {
 	}
 	f.lane.count(all[0].scheduler, Counts{Parked: 1}, 1)
 	f.advance(b.track, b.offset+1)
-	f.blockers[b.track] = nil
+	if b.track == liveTrack {
+		f.ahead++
+	}
+	f.blockers[b.track], f.fault, f.restarts = nil, nil, 0
+	f.probes[b.track], f.lookahead[b.track] = false, nil
+	f.interrupted.Store(true)
+	f.publishLocked()
 	all.forgetFailures(b)
 	for i := range all {
 		all[i].scheduler.retryAfterSkip(b)

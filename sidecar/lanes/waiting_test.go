@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
+	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -165,6 +166,8 @@ func TestDrainKeepsWaitingWhileThereIsMoreToTry(t *testing.T) {
 			s.put("t", "bad", 1)
 			switch more {
 			case "a later message":
+				s.put("t", "bad", 1)
+				pass(time.Minute)
 				s.put("t", "good", 1)
 			case "the end of a brief fault":
 				time.AfterFunc(2*time.Second, func() { response.Store(http.StatusOK) })
@@ -172,4 +175,20 @@ func TestDrainKeepsWaitingWhileThereIsMoreToTry(t *testing.T) {
 			want(t, "error with "+more, s.drainWithin(5*time.Minute), nil)
 		})
 	}
+}
+
+func TestSkipSendsNoOldValueAfterAProbe(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.policies["t"] = streams.Policy{Order: streams.LatestWins}
+		s.startWithWebhook(http.StatusBadRequest)
+		s.put("t", "bad", 20)
+		pass(time.Minute) // from now on, a probe takes the newest message
+		s.put("t", "good", 5)
+		for s.Status().Upstreams[0].LastAccepted.IsZero() {
+			pass(time.Second)
+		}
+		s.mustSkip("t", 0)
+		s.drained()
+		want(t, "superseded", s.lane("t").Superseded, 4)
+	})
 }
