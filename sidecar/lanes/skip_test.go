@@ -172,6 +172,7 @@ func TestSkipSparesATopicThatWasCreatedAgain(t *testing.T) {
 	})
 }
 
+//test:long
 func TestPowerCutAtEachStepOfASkip(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		disk, dir := s.fragile(), t.TempDir()

@@ -180,7 +180,7 @@ func TestDrainKeepsWaitingWhileThereIsMoreToTry(t *testing.T) {
 func TestSkipSendsNoOldValueAfterAProbe(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.policies["t"] = streams.Policy{Order: streams.LatestWins}
-		s.startWithWebhook(http.StatusBadRequest)
+		response := s.startWithWebhook(http.StatusBadRequest)
 		s.put("t", "bad", 20)
 		pass(time.Minute) // from now on, a probe takes the newest message
 		s.put("t", "good", 5)
@@ -188,6 +188,7 @@ func TestSkipSendsNoOldValueAfterAProbe(t *testing.T) {
 			pass(time.Second)
 		}
 		s.mustSkip("t", 0)
+		response.Store(http.StatusOK)
 		s.drained()
 		want(t, "superseded", s.lane("t").Superseded, 4)
 	})
