@@ -193,6 +193,25 @@ func TestFilesThatWouldFailAStartAreProblems(t *testing.T) {
 	})
 }
 
+func TestMissingSecretIsListedBesideARejectedFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		secret := filepath.Join(t.TempDir(), "secret")
+		fixture.WriteFile(t, secret, "a-long-password")
+		o := nodetest.Options(memnet.New(), t.TempDir(), "roles=namesrv")
+		o.Loader.File = filepath.Join(t.TempDir(), "sluice.yaml")
+		fixture.WriteFile(t, o.Loader.File, fmt.Sprintf("access: {admin: {user: admin, password_file: %q}}\n", secret))
+		n := nodetest.StartWith(t, o)
+		fixture.WriteFile(t, o.Loader.File, "lgo: {level: info}\n")
+		must(t, os.Remove(secret))
+		_, _ = n.Reload(t.Context()) // the status has the outcome
+		time.Sleep(time.Minute)
+		report := askControl(n, http.MethodGet, "/v1/status").Body.String()
+		if !strings.Contains(report, "lgo") || !strings.Contains(report, "a secret cannot be loaded") {
+			t.Errorf("the status lacks one of the two problems: %s", report)
+		}
+	})
+}
+
 // garble overwrites a state file of a stopped store, and its backup and journal.
 func garble(t *testing.T, path string) {
 	files, err := filepath.Glob(path + "*")
