@@ -2,6 +2,7 @@ package forwarding
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -59,6 +60,10 @@ type kind struct {
 	acknowledgesUnflushed bool
 	// hidesLoss is set if the protocol cannot show that a server has lost what it acknowledged.
 	hidesLoss bool
+	// closesAtOversized is set if the server has no response for an oversized message.
+	closesAtOversized bool
+	// refusals are the responses of a refusingCluster; nil if the kind's runs use none.
+	refusals []refusal
 }
 
 var kinds = []kind{
@@ -71,8 +76,26 @@ var kinds = []kind{
 	{name: "kafka-plain", start: startKafka(kafkaPlain), readFrame: readRocketMQFrame},
 	{name: "apache", start: startApache, readFrame: readRocketMQFrame, acknowledgesUnflushed: true},
 	{name: "mqtt5", start: startMQTT("auto"), readFrame: readMQTTFrame, hidesLoss: true},
-	{name: "mqtt311", start: startMQTT("3.1.1"), readFrame: readMQTTFrame, hidesLoss: true},
+	{name: "mqtt311", start: startMQTT("3.1.1"), readFrame: readMQTTFrame, hidesLoss: true, closesAtOversized: true},
 	{name: "webhook", start: startWebhook("single"), readFrame: readChunk, hidesLoss: true},
 	{name: "webhook-lines", start: startWebhook("lines"), readFrame: readChunk, hidesLoss: true},
 	{name: "http-input", start: startInput, readFrame: readChunk, deduplicates: true, keepsOrder: true},
+}
+
+// refusingKinds have servers that fail for all messages, for some, and at random.
+var refusingKinds = []kind{
+	refusing("mqtt5", mqtt5Refusals),
+	refusing("mqtt311", mqtt311Refusals),
+	refusing("webhook", httpRefusals),
+	refusing("webhook-lines", httpRefusals),
+}
+
+func refusing(name string, refusals []refusal) kind {
+	k := kindNamed(name)
+	k.name, k.refusals = "refusing-"+name, refusals
+	return k
+}
+
+func kindNamed(name string) kind {
+	return kinds[slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })]
 }

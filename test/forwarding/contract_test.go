@@ -127,8 +127,8 @@ func (c *contract) check(fault contractFault) {
 	}
 	for queue, q := range c.queues {
 		for _, m := range q.messages {
-			stored, oversized := copies[[2]int64{int64(queue), m.QueueOffset}] > 0, len(m.Body) > maxBody
-			if stored == oversized || q.rejected[m.QueueOffset] != oversized {
+			stored, invalid := copies[[2]int64{int64(queue), m.QueueOffset}] > 0, len(m.Body) > maxBody || isBad(len(m.Body))
+			if stored == invalid || q.rejected[m.QueueOffset] != invalid {
 				c.t.Errorf("message %d/%d of %d bytes: stored %t, rejected %t", queue, m.QueueOffset, len(m.Body), stored, q.rejected[m.QueueOffset])
 			}
 		}

@@ -10,6 +10,8 @@
 //   - Possible loss fails the status check until it is repaired or dismissed.
 //   - No loss is reported unless a step can have caused one.
 //   - A reachable upstream gets progress.
+//   - No valid message becomes a dead letter. One that the server always refuses does, once a later one gets through.
+//   - A server that refuses everything gets few requests.
 //
 // The test uses only the configuration, the inputs and the control routes. A seed fixes the steps, but
 // not the scheduling of goroutines, so a failure may need -count to recur.

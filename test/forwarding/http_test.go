@@ -39,8 +39,9 @@ func (e *httpEndpoint) newSender(l *link) (upstream.Sender, error) {
 	return upstream.NewHTTP(upstream.HTTPOptions{URL: e.url(linkHost), Lines: e.format == configs.FormatLines, Network: l})
 }
 
-// A webhook is an HTTP server that stores whatever it receives.
+// A webhook is an HTTP server that stores whatever it does not refuse.
 type webhook struct {
+	refuser
 	httpEndpoint
 	t       *testing.T
 	network *memnet.Network
@@ -85,10 +86,18 @@ func (w *webhook) ServeHTTP(resp http.ResponseWriter, r *http.Request) {
 	case w.failure != 0 && w.failure != http.StatusGatewayTimeout: // behind a gateway that has given up, the server goes on
 		resp.WriteHeader(w.failure)
 	default:
+		code := http.StatusOK
+		refused := w.judge(bodies...)
+		if refused != nil {
+			code, bodies = refused.code, refused.stores.of(bodies)
+		}
 		for _, body := range bodies {
 			w.records = append(w.records, record{strings.TrimPrefix(r.URL.Path, "/events/"), w.name, time.Now(), body})
 		}
-		resp.WriteHeader(max(w.failure, http.StatusOK))
+		if code == 0 {
+			panic(http.ErrAbortHandler)
+		}
+		resp.WriteHeader(max(w.failure, code))
 	}
 }
 

@@ -30,6 +30,8 @@ func (s *sent) body() string { return fmt.Sprintf("%-*d", s.size, s.number) }
 
 func (s *sent) oversized() bool { return s.size > maxBody }
 
+func (s *sent) valid() bool { return !s.oversized() && !isBad(s.size) }
+
 func (s *sent) within(topic string, queue int, from, to int64) bool {
 	return s.topic == topic && s.queue == queue && from <= s.offset && s.offset < to
 }
@@ -114,7 +116,7 @@ func (h *history) check() verdict {
 	}
 	for _, l := range h.letters {
 		for _, s := range h.sent {
-			if s.acknowledged && !s.oversized() && s.within(l.Topic, int(l.Queue), l.Offset, l.Offset+1) {
+			if s.acknowledged && s.valid() && s.within(l.Topic, int(l.Queue), l.Offset, l.Offset+1) {
 				v.addf("valid message became a dead letter", "%v: %s", s, l.Reason)
 			}
 		}
@@ -172,7 +174,7 @@ func (h *history) parked(s *sent) bool {
 // dropped reports whether a gap record covers s, for a cause that the configuration or the operator gave.
 func (h *history) dropped(s *sent) bool {
 	return slices.ContainsFunc(h.gaps, func(g streams.Gap) bool {
-		intended := g.Cause == streams.Overflowed && s.topic == metrics || g.Cause == streams.DeadLetter && s.oversized()
+		intended := g.Cause == streams.Overflowed && s.topic == metrics || g.Cause == streams.DeadLetter && !s.valid()
 		return intended && !strings.HasPrefix(g.Upstream, addedPrefix) && s.within(g.Topic, int(g.Queue), g.From, g.To)
 	})
 }

@@ -75,7 +75,7 @@ func (l load) start(t *testing.T) *model {
 	for i := range l.topics {
 		upstreamTopics = append(upstreamTopics, fmt.Sprint("line-", i))
 	}
-	m := &model{t: t, network: memnet.New(), kind: kinds[slices.IndexFunc(kinds, func(k kind) bool { return k.name == l.kind })]}
+	m := &model{t: t, network: memnet.New(), kind: kindNamed(l.kind)}
 	if l.kind == "kafka" { // without the small limit on batches
 		m.config.cluster = &kafkaCluster{Cluster: kafkatest.Start(t, m.network, kafkatest.Options{ID: "east", Host: linkHost, Topics: upstreamTopics, MaxBytes: 1 << 20})}
 	} else {

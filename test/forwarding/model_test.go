@@ -23,19 +23,13 @@ import (
 var (
 	seeds     = flag.Int("seeds", 2, "number of seeds to run for each kind of upstream")
 	firstSeed = flag.Int("first-seed", 1, "the first of those seeds; with 1, the regression seeds run too")
-	stepCount = flag.Int("steps", 30, "steps per seed")
+	stepCount = flag.Int("steps", 30, "steps per seed; the kinds with refusals take a third")
 	without   = flag.String("without", "", "leave out these steps, given by name or number and separated by commas; the others stay the same")
 	showLog   = flag.Bool("log", false, "show the logs of the sidecar and the brokers")
 )
 
-const (
-	// resumeWithin is the longest time without progress on a reachable upstream, with the default back-off.
-	resumeWithin = 30 * time.Second
-	// detectLossWithin is how long an idle sidecar may take to notice that its upstream was restored.
-	detectLossWithin = 65 * time.Second
-	// drainWithin ends a run that makes progress and never finishes.
-	drainWithin = 15 * time.Minute
-)
+// detectLossWithin is how long an idle sidecar may take to notice that its upstream was restored.
+const detectLossWithin = 65 * time.Second
 
 func TestMain(m *testing.M) {
 	// The shared zstd codecs create channels on first use, which must not belong to a bubble.
@@ -56,7 +50,7 @@ var regressionSeeds = map[string][]int{
 	"kafka-switching":  {29},
 	"apache":           {4023},
 	"jetstream-atomic": {4005, 4011, 20180},
-	"mqtt311":          {1008, 58111},
+	"mqtt311":          {1008, 7071, 58111},
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
 	"http-input":       {11, 1007},
@@ -74,7 +68,7 @@ func seedsOf(k kind) (list []int) {
 }
 
 func TestModel(t *testing.T) {
-	for _, k := range kinds {
+	for _, k := range slices.Concat(kinds, refusingKinds) {
 		for _, seed := range seedsOf(k) {
 			t.Run(fmt.Sprint(k.name, "/", seed), func(t *testing.T) {
 				natstest.Bubble(t, func(t *testing.T) { runModel(t, k, uint64(seed)) })
@@ -95,6 +89,7 @@ type model struct {
 	history  history
 
 	sendsOversized bool
+	sendsBad       bool
 	names          int       // upstream names used so far
 	faultsEnd      time.Time // of the link
 }
@@ -106,11 +101,18 @@ func runModel(t *testing.T, k kind, seed uint64) {
 	}
 	m := newModel(t, k, generator(0))
 	enabled := selectSteps(k, seed, generator(0))
+	if k.refusals != nil { // about a third of the steps
+		enabled = append(slices.Repeat(refusalSteps, 1+len(enabled)/6), enabled...)
+	}
 	skipped := strings.Split(*without, ",")
-	for n := 1; n <= *stepCount; n++ {
+	count := *stepCount
+	if k.refusals != nil { // their own steps are long
+		count /= 3
+	}
+	for n := 1; n <= count; n++ {
 		rng := generator(n)
 		s := pick(rng, enabled...)
-		if seed == 1 { // covers every step
+		if seed == 1 && k.refusals == nil { // covers every step
 			s = enabled[(n-1)%len(enabled)]
 		}
 		if slices.Contains(skipped, s.name) || slices.Contains(skipped, fmt.Sprint(n)) {
@@ -129,7 +131,8 @@ func runModel(t *testing.T, k kind, seed uint64) {
 func newModel(t *testing.T, k kind, rng *rand.Rand) *model {
 	m := &model{t: t, kind: k, network: memnet.New(), sendsOversized: rng.IntN(3) > 0}
 	m.history = history{ranges: map[upstream.Range]bool{}, mayDuplicate: !k.deduplicates, mayReorder: !k.keepsOrder}
-	m.clusters = []cluster{k.start(t, m.network, "east", linkHost), k.start(t, m.network, "west", linkHost)}
+	m.clusters = []cluster{m.startCluster("east", linkHost, rng), m.startCluster("west", linkHost, rng)}
+	m.sendsBad = k.refusals != nil && rng.IntN(4) > 0
 	m.link = newLink(t, m.network, k, pick[time.Duration](rng, 1, 20, 100, 300)*time.Millisecond)
 	m.config = config{
 		upstream: m.newName("core"), cluster: m.clusters[0], host: linkHost, canary: startApache(t, m.network, "canary", localHost), canaryHost: localHost,
@@ -173,33 +176,6 @@ func (m *model) status() *status.Report {
 func (m *model) sleep(d time.Duration) {
 	time.Sleep(d)
 	m.status()
-}
-
-// drain waits for the end of all faults, and then demands progress until the backlog is empty. Like Report.Drained, it
-// counts the dead letters that are being replayed.
-func (m *model) drain() {
-	m.sleep(time.Until(m.faultsEnd))
-	began, progressed, backlog := time.Now(), time.Now(), int64(-1)
-	for ; ; time.Sleep(time.Second) {
-		report := m.status()
-		if report.Drained() {
-			return
-		}
-		waiting := report.Backlog
-		for _, u := range report.DeadLetters.Upstreams {
-			waiting += int64(u.Replaying)
-		}
-		if waiting != backlog {
-			backlog, progressed = waiting, time.Now()
-		}
-		if time.Since(progressed) > resumeWithin || time.Since(began) > drainWithin {
-			for _, l := range report.Lanes {
-				m.t.Logf("\t%s to %s: %s, backlog %d %s", l.Topic, l.Upstream, l.State, l.Backlog, l.LastError)
-			}
-			m.t.Fatalf("no progress: the upstream has been reachable since %s, and the backlog has been %d since %s: %q",
-				clock(began), backlog, clock(progressed), report.Problems)
-		}
-	}
 }
 
 // finish checks the invariant.

@@ -19,6 +19,7 @@ import (
 // An mqttCluster is one server with mosquitto's default Receive Maximum. Under 3.1.1 it announces no limit, and
 // closes the connection at an oversized message.
 type mqttCluster struct {
+	refuser
 	name, version string
 	qos           int
 	server        *mqtttest.Server
@@ -31,8 +32,18 @@ func startMQTT(version string) startCluster {
 			qos = 2
 		}
 		limits := packets.Properties{ReceiveMaximum: new(uint16(20)), MaximumPacketSize: new(uint32(maxBody))}
-		return &mqttCluster{name, version, qos, mqtttest.Start(t, network, mqtttest.Config{Limits: limits})}
+		c := &mqttCluster{name: name, version: version, qos: qos}
+		c.server = mqtttest.Start(t, network, mqtttest.Config{Limits: limits, Judge: c.verdict})
+		return c
 	}
+}
+
+func (c *mqttCluster) verdict(m mqtttest.Message) mqtttest.Verdict {
+	refused := c.judge(m.Payload)
+	if refused == nil {
+		return mqtttest.Verdict{}
+	}
+	return mqtttest.Verdict{Code: byte(refused.code), Close: refused.code == 0}
 }
 
 func (c *mqttCluster) settings(host string) object {
@@ -66,14 +77,15 @@ func (c *mqttCluster) degrade(rng *rand.Rand) func() {
 	oneIn, refusal := pick(rng, 1, 3, 30), mqtttest.Verdict{Code: packets.PubackQuotaExceeded, Close: c.version == "3.1.1" || rng.IntN(3) == 0}
 	closedAt := map[string]bool{}
 	c.server.Configure(func(config *mqtttest.Config) {
-		config.Judge = func(m mqtttest.Message) (v mqtttest.Verdict) {
+		config.Judge = func(m mqtttest.Message) mqtttest.Verdict {
+			v := c.verdict(m)
 			if own.IntN(oneIn) == 0 && !closedAt[string(m.Payload)] {
 				v, closedAt[string(m.Payload)] = refusal, c.version == "3.1.1"
 			}
 			return v
 		}
 	})
-	return func() { c.server.Configure(func(config *mqtttest.Config) { config.Judge = nil }) }
+	return func() { c.server.Configure(func(config *mqtttest.Config) { config.Judge = c.verdict }) }
 }
 
 func readMQTTFrame(in *bufio.Reader) ([]byte, bool, error) {

@@ -22,6 +22,9 @@ func (m *model) produce(rng *rand.Rand) {
 		if m.sendsOversized && topic != readings && rng.IntN(100) == 0 { // compression would make it fit
 			s.size = maxBody + 1000
 		}
+		if m.sendsBad && rng.IntN(150) == 0 {
+			s.size = badSize
+		}
 		batch[i] = s
 	}
 	m.post(batch)

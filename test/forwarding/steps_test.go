@@ -152,7 +152,7 @@ func (m *model) changeRoute(rng *rand.Rand) {
 // failOver configures a failover upstream for the time of one fault of the link.
 func (m *model) failOver(rng *rand.Rand) {
 	m.allowExceptions()
-	m.config.spare = m.kind.start(m.t, m.network, m.newName(sparePrefix), localHost)
+	m.config.spare = m.startCluster(m.newName(sparePrefix), localHost, rng)
 	m.clusters = append(m.clusters, m.config.spare)
 	m.reload()
 	m.traffic(rng)

@@ -1,0 +1,141 @@
+package forwarding
+
+import (
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/status"
+)
+
+const (
+	// resumeWithin is the longest time without progress on a reachable upstream, with the default back-off.
+	resumeWithin = 30 * time.Second
+	// blameWithin replaces it while the whole backlog waits behind suspects; see model.suspect.
+	blameWithin = 75 * time.Second
+	// drainWithin ends a run that makes progress and never finishes.
+	drainWithin = 15 * time.Minute
+)
+
+// A position is the place of a message in the spool.
+type position struct {
+	topic  string
+	queue  int
+	offset int64
+}
+
+// drain waits for the end of all faults, and then demands progress until the backlog is empty. Like Report.Drained, it
+// counts the dead letters that are being replayed. A suspect that holds up no valid message may wait for ever, so drain
+// sends one more message of its topic. That must be enough.
+func (m *model) drain() {
+	m.sleep(time.Until(m.faultsEnd))
+	began, progressed, backlog := time.Now(), time.Now(), int64(-1)
+	followed := map[position]bool{}
+	for ; ; time.Sleep(time.Second) {
+		report := m.status()
+		if report.Drained() {
+			return
+		}
+		waiting := report.Backlog + replaying(report)
+		if waiting != backlog {
+			backlog, progressed = waiting, time.Now()
+		}
+		suspects, limit := m.blockingSuspects(report), resumeWithin
+		if len(suspects) > 0 {
+			limit = blameWithin
+		}
+		endless := time.Since(began) > drainWithin
+		if time.Since(progressed) <= limit && !endless {
+			continue
+		}
+		overdue := slices.ContainsFunc(suspects, func(p position) bool { return followed[p] || m.holdsValidMessage(p) })
+		if len(suspects) == 0 || overdue || endless {
+			m.logBacklog(report)
+			m.t.Fatalf("no progress at %s: the upstream has been reachable since %s, and the backlog has been %d since %s: %q",
+				clock(time.Now()), clock(began), backlog, clock(progressed), report.Problems)
+		}
+		for _, p := range suspects {
+			m.t.Logf("\t%s %v has nothing behind it; sending #%d", clock(time.Now()), p, len(m.history.sent))
+			m.post([]*sent{{topic: p.topic, key: "key-0", size: 40}})
+			followed[p] = true
+		}
+		progressed = time.Now()
+	}
+}
+
+func replaying(report *status.Report) (letters int64) {
+	for _, u := range report.DeadLetters.Upstreams {
+		letters += int64(u.Replaying)
+	}
+	return letters
+}
+
+// suspect reports whether the server always refuses s, without saying that the message is at fault.
+func (m *model) suspect(s *sent) bool {
+	return isBad(s.size) || s.oversized() && m.kind.closesAtOversized
+}
+
+// suspectAt reports whether a suspect may be at p. The position of an unacknowledged message is unknown.
+func (m *model) suspectAt(p position) bool {
+	possible := false
+	for _, s := range m.history.sent {
+		if s.acknowledged && s.within(p.topic, p.queue, p.offset, p.offset+1) {
+			return m.suspect(s)
+		}
+		possible = possible || !s.acknowledged && s.topic == p.topic && m.suspect(s)
+	}
+	return possible
+}
+
+// blockingSuspects returns the messages that the status names as waiting, or nil if anything but suspects holds up
+// the backlog.
+func (m *model) blockingSuspects(report *status.Report) (suspects []position) {
+	unnamed := 0
+	for _, u := range report.Upstreams {
+		unnamed += u.Waiting.Count - len(u.Waiting.Messages)
+		for _, w := range u.Waiting.Messages {
+			p := positionOf(w)
+			if !m.suspectAt(p) {
+				return nil
+			}
+			suspects = append(suspects, p)
+		}
+	}
+	unexplained := 0
+	for _, l := range report.Lanes {
+		if l.Backlog > 0 && !slices.ContainsFunc(suspects, func(p position) bool { return p.topic == l.Topic }) {
+			unexplained++
+		}
+	}
+	if unexplained > unnamed || replaying(report) > 0 {
+		return nil
+	}
+	return suspects
+}
+
+// holdsValidMessage reports whether the queue has a valid message after p that no cluster has stored.
+func (m *model) holdsValidMessage(p position) bool {
+	stored := map[string]bool{}
+	for _, c := range m.clusters {
+		for _, r := range c.stored() {
+			stored[string(r.body)] = true
+		}
+	}
+	return slices.ContainsFunc(m.history.sent, func(s *sent) bool {
+		behind := s.acknowledged && s.topic == p.topic && s.queue == p.queue && s.offset > p.offset
+		return behind && s.valid() && !s.filtered && !stored[s.body()]
+	})
+}
+
+func (m *model) logBacklog(report *status.Report) {
+	for _, l := range report.Lanes {
+		m.t.Logf("\t%s to %s: %s, backlog %d %s", l.Topic, l.Upstream, l.State, l.Backlog, l.LastError)
+	}
+	for _, u := range report.Upstreams {
+		for _, w := range u.Waiting.Messages {
+			m.t.Logf("\t%s waits since %s, a suspect: %t: %s", w.Location(), clock(w.Since), m.suspectAt(positionOf(w)), w.Reason)
+		}
+	}
+}
+
+func positionOf(w lanes.WaitingMessage) position { return position{w.Topic, int(w.Queue), w.Offset} }

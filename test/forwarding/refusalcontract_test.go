@@ -1,0 +1,70 @@
+package forwarding
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/natstest"
+)
+
+// refusalFaults return when the server accepts valid messages again.
+var refusalFaults = []struct {
+	name string
+	run  func(*contract, refusingCluster, refusal)
+}{
+	{"all", func(c *contract, server refusingCluster, with refusal) {
+		repair := server.refuseAny(with, 1, c.rng)
+		c.produce(5)
+		time.Sleep(blameWithin)
+		repair()
+	}},
+	{"at-random", func(c *contract, server refusingCluster, with refusal) {
+		repair := server.refuseAny(with, 2, c.rng)
+		c.produce(10)
+		time.Sleep(blameWithin)
+		repair()
+	}},
+	{"some", func(c *contract, server refusingCluster, with refusal) {
+		server.refuseBad(with)
+		c.produce(3)
+		c.produceBody(func() int { return badSize })
+	}},
+	{"last", func(c *contract, server refusingCluster, with refusal) {
+		server.refuseBad(with)
+		c.produceBody(func() int { return badSize })
+		time.Sleep(blameWithin)
+		c.locked(func() {
+			for i, q := range c.queues {
+				if len(q.rejected) > 0 {
+					c.t.Errorf("queue %d has a rejected message, although no later one has got through", i)
+				}
+			}
+		})
+	}},
+}
+
+// TestContractOfRefusals requires that a message is rejected if and only if it keeps failing while later ones get through.
+func TestContractOfRefusals(t *testing.T) {
+	for _, k := range refusingKinds {
+		for _, with := range k.refusals {
+			for i, fault := range refusalFaults {
+				t.Run(k.name+"/"+with.name+"/"+fault.name, func(t *testing.T) {
+					natstest.Bubble(t, func(t *testing.T) {
+						c := newContract(t, k, rand.New(rand.NewPCG(uint64(*seeds), uint64(i))))
+						c.produce(1)
+						c.drain()
+						fault.run(c, c.cluster.(refusingCluster), with)
+						c.produce(5)
+						began := time.Now()
+						c.drain()
+						if time.Since(began) > blameWithin {
+							t.Errorf("the later messages were held up for %v", time.Since(began))
+						}
+						c.check(contractFault{name: fault.name})
+					})
+				})
+			}
+		}
+	}
+}
