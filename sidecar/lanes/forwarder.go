@@ -245,14 +245,6 @@ func (f *forwarder) demandLocked(p *streams.Policy, main, live span, end int64) 
 	return d, again
 }
 
-// allowedEnd returns the offset before which the queue may be forwarded now.
-func (f *forwarder) allowedEnd(end int64) int64 {
-	if barrier := f.lane.set.o.Barrier; barrier != nil && f.cursor.Offset() < end {
-		return min(end, barrier(f.lane.upstream, f.queue))
-	}
-	return end
-}
-
 // nextSpan returns the offsets that the next batch of a track may take.
 func (f *forwarder) nextSpan(track int, end int64) span {
 	last, from := f.last[track], int64(0)

@@ -21,7 +21,8 @@ type lane struct {
 	// added says that a reload created the lane's cursors. Guarded by Set.mu.
 	added bool
 
-	acceptedAfter atomic.Int64 // nanoseconds from Set.opened to the last acknowledgement
+	acceptedAfter  atomic.Int64 // nanoseconds from Set.opened to the last acknowledgement
+	exhaustedAfter atomic.Int64 // likewise to when a refused message last had nothing left to try; see barrier.go
 
 	mu     sync.Mutex // a leaf
 	counts Counts

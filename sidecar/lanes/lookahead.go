@@ -70,7 +70,7 @@ func (f *forwarder) readOne(at int64) *message.Message {
 
 // findDistant returns the offset of a message of a track that the batch lacks, or 0.
 func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
-	ahead, rest := f.lookahead[t.track], span{from: t.to, to: f.allowedEnd(f.queue.DispatchedMax())}
+	ahead, rest := f.lookahead[t.track], span{from: t.to, to: f.probeEnd()}
 	if track != t.track {
 		rest.from = b.out[0].QueueOffset + 1
 	}

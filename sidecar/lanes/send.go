@@ -51,6 +51,8 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 	result, void := t.wait(pending)
 	f.recordSkips(t, result.Err)
 	f.reportBorrowed(t, result.Probed)
+	f.reportPastBarrier(t, result)
+	f.trackExhaustion(t, result)
 	f.lock()
 	defer f.unlock()
 	f.settleLocked(ctx, t, result, void)
@@ -105,6 +107,7 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 		return nil
 	}
 	t.span, t.route = f.nextSpan(track, f.allowedEnd(f.queue.DispatchedMax())), f.route
+	t.barrier = f.barrier()
 	f.markDue()
 	if t.entry.scheduler.tick.linger.Load() > 0 { // the next linger may begin while the sender is busy
 		f.queue.Unwatch(&f.watch)

@@ -52,8 +52,9 @@ type transmission struct {
 
 	// Only for a forwarder.
 	span
-	route  *route
-	policy *streams.Policy
+	route   *route
+	policy  *streams.Policy
+	barrier int64 // of the queue when the batch was read
 
 	fates       []fate  // of the messages from span.from on
 	superseded  []int32 // record sizes of those with that fate

@@ -1,7 +1,6 @@
 package forwarding
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -12,8 +11,15 @@ import (
 // After a topic gets more queues, its new messages wait until all older ones are forwarded. Only one of the new
 // messages can then show that the last old one is at fault.
 func TestSuspectBeforeAChangeOfQueuesDoesNotStopItsTopic(t *testing.T) {
-	for _, transfers := range []bool{false, true} {
-		t.Run(fmt.Sprint("transfer=", transfers), func(t *testing.T) {
+	for _, c := range []struct {
+		name, laterKey string
+		transfers      bool
+	}{
+		{"same queue", "key-2", false},
+		{"other queue", "key-1", false},
+		{"after a transfer", "key-2", true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				m := newModel(t, kindNamed("mqtt311"), rand.New(rand.NewPCG(1, 1)))
 				m.post([]*sent{{topic: orders, key: "key-1", size: 40}})
@@ -22,10 +28,10 @@ func TestSuspectBeforeAChangeOfQueuesDoesNotStopItsTopic(t *testing.T) {
 				large := &sent{topic: orders, key: "key-2", size: maxBody + 1000}
 				m.post([]*sent{large})
 				must(t, createTopic(t, m.network, rocketMQInput, orders, 5, readWrite))
-				for i := range keysPerTopic {
-					m.post([]*sent{{topic: orders, key: fmt.Sprint("key-", i), size: 40}})
+				for range 5 {
+					m.post([]*sent{{topic: orders, key: c.laterKey, size: 40}})
 				}
-				if transfers {
+				if c.transfers {
 					next := m.newName("core")
 					must(t, m.sidecar.control("POST /v1/upstreams/transfer", object{"upstream": m.config.upstream, "to": next}, nil))
 					m.config.upstream = next
@@ -36,6 +42,9 @@ func TestSuspectBeforeAChangeOfQueuesDoesNotStopItsTopic(t *testing.T) {
 				violations := m.history.check().violations
 				if len(violations) > 0 || !m.history.parked(large) {
 					t.Errorf("the dead letters are %+v, and the violations %q", m.history.letters, violations)
+				}
+				if !m.history.reported(m.history.sent[large.number+1]) {
+					t.Error("the message that was sent ahead is in no reported range")
 				}
 			})
 		})
