@@ -98,6 +98,13 @@ func (l *Ledger) evidence(p proof) *evidence {
 	return e
 }
 
+// restoreProof shares the proof of a loaded or inherited note with the other sources of its topic.
+func (l *Ledger) restoreProof(n *Note) {
+	if n.Proven != 0 {
+		l.evidence(proof{n.Source.Topic, n.Proven}).recordDelivery(0)
+	}
+}
+
 // UseSettings names the settings that can make the receiver refuse all messages. A driver that returns a SuspectError
 // or a ClosedError must call it before the first batch.
 func (c *Core) UseSettings(settings ...string) { c.settings = fmt.Sprintf("%q", settings) }

@@ -78,9 +78,7 @@ func (t *Table) NewLedger(o LedgerOptions) *Ledger {
 	for s := range l.allStates() {
 		l.targets.restore(&s.Note)
 		l.tails.join(s)
-		if s.Proven != 0 {
-			l.evidence(proof{s.Source.Topic, s.Proven}).recordDelivery(0)
-		}
+		l.restoreProof(&s.Note)
 	}
 	return l
 }
