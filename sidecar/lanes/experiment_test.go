@@ -151,7 +151,7 @@ func TestProbeDoesNotPassABlockingKey(t *testing.T) {
 
 		// The held messages are not at fault if they meet an outage.
 		r.refuse(everything)
-		_, err := s.letters.Drop(t.Context(), deadletters.Selection{})
+		_, err := s.letters.Drop(t.Context(), deadletters.Selection{State: deadletters.Refused})
 		s.must(err)
 		r.require(s, 5*time.Minute, 3, 4)
 		r.refuse(nil)
@@ -183,14 +183,53 @@ func TestProbeSupersedesOlderValuesOfItsKey(t *testing.T) {
 func TestLiveTrackBorrowsAWitness(t *testing.T) {
 	withWebhook(t, streams.Policy{Order: streams.OrderKey}, func(t *testing.T, s *site, r *refuser) {
 		s.put("t", "good", 100)
-		pass(3 * time.Second)
+		for len(r.arrivals()) < 99 { // the backlog's last message is no witness if it is in flight already
+			pass(refuserRoundTrip / 4)
+		}
 		s.put("t", "bad", 1)
-		pass(10 * time.Second)
-		r.refuse(everything) // so that the backlog is no witness
-		pass(2 * time.Minute)
-		r.refuse(nil)
-		pass(time.Minute)
+		r.require(s, 2*time.Minute, 100, 0)
 		s.put("t", "good", 10)
 		r.require(s, 2*time.Minute, 110, 1)
+		_, copies, _ := r.counts()
+		want(t, "copies", copies, 112)
+		want(t, "reported as duplicates, with the bad one", reportedAs(s, upstream.CauseUnanswered), 3)
+	})
+}
+
+func TestExperimentKeepsToRetryAfter(t *testing.T) {
+	withWebhook(t, streams.Policy{}, func(t *testing.T, s *site, r *refuser) {
+		var notBefore time.Time
+		r.retryAfter.Store(10)
+		r.refuse(func(body []byte) bool {
+			if time.Now().Before(notBefore) {
+				t.Errorf("%s comes %s early", body, time.Until(notBefore))
+			}
+			if !goodBody.Match(body) {
+				notBefore = time.Now().Add(10 * time.Second)
+			}
+			return false
+		})
+		s.accept("t", "bad", 2)
+		s.put("t", "good", 5)
+		awaitBacklog(s, 4*time.Minute)
+		r.require(s, 0, 5, 2)
+	})
+}
+
+//test:long
+func TestQueuesThatCompeteForAQuotaGetNoDeadLetter(t *testing.T) {
+	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, _ refusalStyle) {
+		used := map[time.Time]int{}
+		r.refuse(func([]byte) bool {
+			period := time.Now().Truncate(40 * time.Second)
+			used[period]++
+			return used[period] > 3
+		})
+		for s.queue = range int32(8) {
+			s.put("t", "good", 5)
+		}
+		awaitBacklog(s, 30*time.Minute)
+		want(t, "dead letters", s.letters.Status().Messages, 0)
+		want(t, "backlog", s.lane("t").Backlog, 0)
 	})
 }

@@ -38,6 +38,7 @@ type site struct {
 	fs       segment.FS
 	settings Settings
 	policies map[string]streams.Policy
+	queue    int32 // that put and accept use
 	reading  func(reader) reader
 	segment  int  // bytes; a message may have a quarter
 	unpacked bool // each queue has its own files
@@ -151,7 +152,7 @@ func (s *site) accept(topic, key string, n int, properties ...string) {
 	for ; n > 0; n -= 200 {
 		var b spool.Batch
 		for range min(n, 200) {
-			_, err := b.Add(s.spool.Queue(topic, 0), &m)
+			_, err := b.Add(s.spool.Queue(topic, s.queue), &m)
 			s.must(err)
 		}
 		s.must(s.spool.Append(&b))

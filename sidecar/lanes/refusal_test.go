@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,6 +34,8 @@ var refusalStyles = []refusalStyle{
 
 // A refuser is a server behind a real driver. It refuses the messages whose key is "bad".
 type refuser struct {
+	retryAfter atomic.Int32 // seconds, or 0 for no such header
+
 	mu       sync.Mutex
 	also     func(body []byte) bool // if not nil, selects further requests to refuse
 	stored   []int                  // offsets
@@ -96,6 +99,9 @@ func (r *refuser) serve(s *site, style refusalStyle) (upstream.Pipeliner, error)
 		case style.code == 0:
 			panic(http.ErrAbortHandler)
 		default:
+			if seconds := r.retryAfter.Load(); seconds > 0 {
+				w.Header().Set("Retry-After", fmt.Sprint(seconds))
+			}
 			w.WriteHeader(style.code)
 		}
 	})}
@@ -123,7 +129,7 @@ func withEachRefuser(t *testing.T, test func(*testing.T, *site, *refuser, refusa
 // aboutAMinute is how long bad messages may hold up others. Each 429 costs a pause on top.
 func (style refusalStyle) aboutAMinute() time.Duration {
 	if style.code == http.StatusTooManyRequests {
-		return 3 * time.Minute
+		return 150 * time.Second
 	}
 	return 75 * time.Second
 }
@@ -202,10 +208,10 @@ func TestFullDeadLetterStoreDropsNothing(t *testing.T) {
 		s.put("t", "good", 2)
 		r.require(s, 10*time.Minute, 2, 10)
 		_, _, before := r.counts()
-		r.require(s, 30*time.Minute, 2, 10)
+		r.require(s, 10*time.Minute, 2, 10)
 		want(t, "the store is full", s.letters.Status().Full, true)
 		if _, _, requests := r.counts(); style.code == http.StatusBadRequest {
-			within(t, "requests in half an hour", requests-before, 1, 60)
+			within(t, "requests in ten minutes", requests-before, 1, 20)
 		}
 		r.refuse(nil)
 		_, err := s.letters.Replay(deadletters.Selection{})

@@ -62,6 +62,8 @@ const (
 	maxPause = 20 * time.Second
 	// maxProbeRepeats bounds the repeats that are added, two for each failed probe, because those hint at a flaky server.
 	maxProbeRepeats = 12
+	// firstWitnessAge is how long a stored message serves as the first witness for all that it has overtaken.
+	firstWitnessAge = 5 * time.Minute
 	// slowRepeats are enough if they take twice the patience, as those of a large message or with long pauses do.
 	slowRepeats = 4
 )
@@ -139,8 +141,8 @@ func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	if t.witnessed {
 		s.cover = cover{max(s.storedTo, s.probedTo), x.failedIn, time.Now()}
 	}
-	covered := s.cover.includes(x.offset)
-	x.direct = x.direct || t.witnessed || covered && (s.rejected > 0 || s.cover.by >= f.first)
+	covered := x.offset < s.cover.to && time.Since(s.cover.at) < firstWitnessAge
+	x.direct = x.direct || t.witnessed || s.cover.includes(x.offset) && (s.rejected > 0 || s.cover.by >= f.first)
 	switch {
 	case x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()):
 		x.phase, x.witnessedAt, x.cleanSince, x.repeats = repeating, time.Now(), previous, 0

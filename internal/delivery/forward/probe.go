@@ -128,7 +128,7 @@ func (t *Transfer) chooseWitness(ms []message.Message, slots []Slot) int {
 	}
 	x.step = 0
 	// The messages before the first witness may all be bad. But a single success must not condemn a long backlog.
-	if x.phase == confirming && slots[last].Offset < s.storedTo && s.storedTo-x.offset <= shortRun {
+	if x.phase == confirming && slots[last].Offset < s.storedTo && (s.blamed || s.storedTo-x.offset <= shortRun) {
 		return 0
 	}
 	return last

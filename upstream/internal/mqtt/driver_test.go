@@ -232,16 +232,16 @@ func TestOnlyFaultsOfTheMessageArePermanent(t *testing.T) {
 	const stored, rejected = "stored", "rejected"
 	for v, want := range map[mqtttest.Verdict]string{
 		{Code: 0x10}: stored, {Code: 0x90}: rejected, {Code: 0x95}: rejected, {Code: 0x99}: rejected,
-		{Code: 0x80}: "unspecified", {Code: 0x83}: "implementation specific", {Code: 0x87}: rejected, {Code: 0x97}: "quota",
+		{Code: 0x80}: rejected, {Code: 0x83}: rejected, {Code: 0x87}: rejected, {Code: 0x97}: rejected,
 		{Close: true, Code: 0x95}: rejected, {Close: true, Code: 0x82}: rejected,
-		{Close: true, Code: 0x87}: "not authorized", {Close: true, Code: 0x8E}: "clone", {Close: true}: rejected,
+		{Close: true, Code: 0x87}: rejected, {Close: true, Code: 0x97}: rejected, {Close: true, Code: 0x8E}: "clone", {Close: true}: rejected,
 		{Ignore: true}: "no acknowledgement",
 	} {
 		for qos := 1; qos <= 2; qos++ {
 			run(t, fmt.Sprint(v, qos), judges("00003", v), Options{QoS: qos}, func(t *testing.T, s site) {
 				forwardtest.SendAll(t, s, forwardtest.Spooled(0, 1))
 				ms := forwardtest.Spooled(1, 7)
-				got, err := s.deliver(0, ms, 20)
+				got, err := s.deliver(0, ms, 60)
 				switch arrived := len(forwardtest.Firsts(s.payloads())); {
 				case want == stored && (err != nil || got != nil || arrived != 7), want == rejected && (err != nil || !slices.Equal(got, []int64{3}) || arrived != 6):
 					t.Errorf("got %v, the rejections %v and the messages %v", err, got, s.payloads())
@@ -268,11 +268,11 @@ func TestDeniedTopicOfAMessageBlocksNoQueue(t *testing.T) {
 		}}
 		for _, o := range []Options{{}, {Topic: "{property.MQTT_TOPIC}", QoS: 2}} {
 			run(t, fmt.Sprint(closes, o.Topic), config, o, func(t *testing.T, s site) {
-				ms := forwardtest.Spooled(0, 120)
+				ms := forwardtest.Spooled(0, 121)
 				for i := range ms {
 					if ms[i].SetProperty(mqttprops.Topic, "open"); i == 3 || i == 60 || i == 70 {
 						ms[i].SetProperty(mqttprops.Topic, "secret")
-					} else if i >= 100 {
+					} else if i >= 100 && i < 120 {
 						ms[i].SetProperty(mqttprops.Topic, "private")
 					}
 				}
@@ -282,8 +282,8 @@ func TestDeniedTopicOfAMessageBlocksNoQueue(t *testing.T) {
 				}
 				got := s.payloads()
 				slices.Sort(got)
-				if after := slices.Index(got, "00050"); len(forwardtest.Firsts(got)) != 97 || len(got[after:]) != 48 {
-					t.Errorf("want 97 messages, and no duplicate once the topic is known; got %v", got)
+				if after := slices.Index(got, "00050"); len(forwardtest.Firsts(got)) != 98 || len(got[after:]) != 49 {
+					t.Errorf("want 98 messages, and no duplicate once the topic is known; got %v", got)
 				}
 			})
 		}
@@ -295,7 +295,7 @@ func TestACloseRejectsAMessageOnlyIfItIsTheCause(t *testing.T) {
 	ms[4].Body = append(ms[4].Body, make([]byte, 2000)...)
 	o, small := Options{Version: "3.1.1"}, mqtttest.Config{Limits: packets.Properties{MaximumPacketSize: new(uint32(1000))}}
 	run(t, "size limit", small, o, func(t *testing.T, s site) {
-		if got, err := s.deliver(0, ms, 5); err != nil || !slices.Equal(got, []int64{4}) || len(forwardtest.Firsts(s.payloads())) != 8 {
+		if got, err := s.deliver(0, ms, 20); err != nil || !slices.Equal(got, []int64{4}) || len(forwardtest.Firsts(s.payloads())) != 8 {
 			t.Errorf("got %v, the rejections %v and %d messages", err, got, len(s.payloads()))
 		}
 	})
@@ -346,13 +346,13 @@ func TestACrashOfTheServerRejectsNoMessage(t *testing.T) {
 func TestASizeLimitIsNoEvidenceAgainstSmallMessages(t *testing.T) {
 	closes := 0 // guarded by the server's lock
 	config := mqtttest.Config{Limits: packets.Properties{MaximumPacketSize: new(uint32(1000))}, Judge: func(m mqtttest.Message) (v mqtttest.Verdict) {
-		if string(m.Payload) == "00002" && closes < 3 {
+		if string(m.Payload) == "00005" && closes < 3 {
 			closes, v.Close = closes+1, true
 		}
 		return v
 	}}
 	run(t, "overloaded", config, Options{Version: "3.1.1"}, func(t *testing.T, s site) {
-		ms := forwardtest.Spooled(0, 3)
+		ms := forwardtest.Spooled(0, 8)
 		ms[1].Body = make([]byte, 2000)
 		if rejected, err := s.deliver(0, ms, 20); err != nil || !slices.Equal(rejected, []int64{1}) {
 			t.Errorf("got %v and the rejections %v", err, rejected)

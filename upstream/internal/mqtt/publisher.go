@@ -169,7 +169,10 @@ func (r *request) resolvedLocked(f *flight, status forward.Status, err error) {
 	if r.slots == nil {
 		return
 	}
-	if _, disconnected := errors.AsType[*disconnectError](err); disconnected && forward.RetryAfter(err) == 0 || forward.ClosedByPeer(err) {
+	switch end, disconnected := errors.AsType[*disconnectError](err); {
+	case disconnected && forward.RetryAfter(err) > 0:
+		err = &forward.SuspectError{Err: err, Settings: "the server's quota", Code: int(end.code)}
+	case disconnected, forward.ClosedByPeer(err):
 		err = &forward.ClosedError{Err: err}
 	}
 	r.slots[f.slot].Status, r.slots[f.slot].Err = status, err

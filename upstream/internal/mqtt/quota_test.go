@@ -39,7 +39,7 @@ func TestMessagesAfterARefusedOneAreSentOnce(t *testing.T) {
 
 func TestAQuotaAsksForAPauseAndBlamesNoMessage(t *testing.T) {
 	for _, v := range []mqtttest.Verdict{{Code: 0x97}, {Code: 0x97, Close: true}, {Code: 0x96, Close: true}} {
-		run(t, fmt.Sprint(v), judges("00003", v), Options{}, func(t *testing.T, s site) {
+		run(t, fmt.Sprint(v), judges("", v), Options{}, func(t *testing.T, s site) {
 			if rejected, err := s.deliver(0, forwardtest.Spooled(0, 8), 100); rejected != nil || forward.RetryAfter(err) != forward.BusyPause {
 				t.Errorf("got %v and the rejections %v", err, rejected)
 			}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
@@ -46,6 +47,9 @@ var reasonNames = map[reasonCode]string{
 	0x9F: "connection rate exceeded", 0xA0: "maximum connect time",
 }
 
+// sessionCodes end a connection for a cause that no message has: a shutdown, a keep-alive, a takeover, a move or its age.
+var sessionCodes = []reasonCode{0x8B, 0x8D, 0x8E, 0x9C, 0x9D, 0x9F, 0xA0}
+
 // from311 translates the return code of a CONNACK. Success only gets here in response to MQTT 5.
 func from311(code reasonCode) reasonCode {
 	codes := [...]reasonCode{codeUnsupportedVersion, codeUnsupportedVersion, codeBadClientID, codeUnavailable, codeBadCredentials, codeNotAuthorized}
@@ -75,7 +79,7 @@ func (r reason) refusal(c *connection, topic string) error {
 	switch {
 	case r.code == codeBadTopic, r.code == codeTooLarge, r.code == codeBadPayload:
 		return &forward.RejectedError{Reason: text}
-	case c.index > 0:
+	case c.index > 0, slices.Contains(sessionCodes, r.code):
 		return r.withPause(refusedError(text))
 	}
 	return &forward.SuspectError{
@@ -92,7 +96,7 @@ func (r reason) withPause(err error) error {
 	return err
 }
 
-// A refusedError is the refusal of a message on a further connection.
+// A refusedError is the refusal of a message that says nothing about it.
 type refusedError string
 
 func (e refusedError) Error() string { return string(e) }
