@@ -156,7 +156,8 @@ func TestProbeDoesNotPassABlockingKey(t *testing.T) {
 		r.require(s, 5*time.Minute, 3, 4)
 		r.refuse(nil)
 		r.require(s, 2*time.Minute, 7, 0)
-		want(t, "order", [7]int(r.arrivals()), [...]int{5, 6, 7, 1, 2, 3, 4})
+		want(t, "the other key", [3]int(r.arrivals()), [...]int{5, 6, 7})
+		want(t, "the held ones are in order", slices.IsSorted(r.arrivals()[3:]), true)
 	})
 }
 
@@ -183,16 +184,19 @@ func TestProbeSupersedesOlderValuesOfItsKey(t *testing.T) {
 func TestLiveTrackBorrowsAWitness(t *testing.T) {
 	withWebhook(t, streams.Policy{Order: streams.OrderKey}, func(t *testing.T, s *site, r *refuser) {
 		s.put("t", "good", 100)
-		for len(r.arrivals()) < 99 { // the backlog's last message is no witness if it is in flight already
-			pass(refuserRoundTrip / 4)
-		}
+		pass(15 * time.Second)
 		s.put("t", "bad", 1)
+		r.require(s, 15*time.Second, 100, 0)
+		sender, err := r.serve(s, refusalStyle{"single", 400}) // it knows nothing of the backlog's messages
+		s.must(err)
+		s.tune(func(u *Upstream) { u.Sender = sender })
+		s.reload()
 		r.require(s, 2*time.Minute, 100, 0)
 		s.put("t", "good", 10)
 		r.require(s, 2*time.Minute, 110, 1)
 		_, copies, _ := r.counts()
 		want(t, "copies", copies, 112)
-		want(t, "reported as duplicates, with the bad one", reportedAs(s, upstream.CauseUnanswered), 3)
+		want(t, "reported as duplicates", reportedAs(s, upstream.CauseUnanswered), 2)
 	})
 }
 

@@ -83,7 +83,7 @@ func (s *scheduler) slowLocked(t *transmission, accepted int64, pause time.Durat
 
 // paceLocked gives the result of a batch to the pace, which counts only what the upstream has accepted.
 func (s *scheduler) paceLocked(t *transmission, r forward.Result) {
-	accepted, pause := t.bytes*int64(r.Accepted)/int64(max(t.messages, 1)), forward.RetryAfter(r.Err)
+	accepted, pause := t.bytes*int64(r.Accepted)/int64(max(t.messages, 1)), max(forward.RetryAfter(r.Err), r.RetryAfter)
 	s.pace.accepted += accepted
 	s.pace.take(time.Now(), accepted-t.bytes)
 	if t.sender.Throttled != nil && t.sender.Throttled().After(t.since) {

@@ -88,7 +88,7 @@ type Batch struct {
 	Continues bool
 	// Transform is equal for routes that change a message in the same way.
 	Transform string
-	// MayProbe says that the caller obeys Result.Probe and Blockage.Pause. Probe says that it does the former with this batch.
+	// MayProbe says that the caller obeys Result.Probe and the pauses of a Result. Probe says that this batch is the probe.
 	// For any other caller, probes come from its ordinary batches.
 	MayProbe, Probe bool
 	// MaySetAside says that the caller obeys Result.SetAside.
@@ -129,6 +129,8 @@ type Result struct {
 	SetAside int
 	// Remembered means that messages in flight behind a rejected one need not be sent again.
 	Remembered bool
+	// RetryAfter is a pause that the server has named. It holds even if Err is a rejection or asks for a probe.
+	RetryAfter time.Duration
 	// Blocked is set if the first message that is not accepted has been refused, and is not known to be at fault.
 	Blocked *Blockage
 }

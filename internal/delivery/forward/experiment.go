@@ -23,12 +23,13 @@ type experiment struct {
 	failedAt time.Time
 	failedIn attempt // the newest that had started by then
 
-	phase       phase
-	witnessedAt time.Time // start of the repeats
-	cleanSince  time.Time // of the failure before that
-	repeats     int
-	unconfirmed bool // an earlier series of repeats has found no second witness
-	direct      bool // a witness has got through after the first failure
+	phase        phase
+	witnessedAt  time.Time // start of the repeats
+	cleanSince   time.Time // a moment before the witness; see contested
+	repeats      int
+	passedProbes int  // since the repeats began
+	unconfirmed  bool // an earlier series of repeats has found no second witness
+	direct       bool // a witness has got through after the first failure
 	sweep
 }
 
@@ -38,7 +39,7 @@ const (
 	seeking phase = iota
 	repeating
 	confirming
-	confirmed
+	confirmed // there is nothing left to try
 )
 
 // A standard is how much an experiment demands.
@@ -64,6 +65,10 @@ const (
 	maxProbeRepeats = 12
 	// firstWitnessAge is how long a stored message serves as the first witness for all that it has overtaken.
 	firstWitnessAge = 5 * time.Minute
+	// burstTime is how long a server may take to use up what it allows in a period.
+	burstTime = 5 * time.Second
+	// contestedProbes must get through in place of one second witness.
+	contestedProbes = 3
 	// slowRepeats are enough if they take twice the patience, as those of a large message or with long pauses do.
 	slowRepeats = 4
 )
@@ -143,11 +148,9 @@ func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	}
 	covered := x.offset < s.cover.to && time.Since(s.cover.at) < firstWitnessAge
 	x.direct = x.direct || t.witnessed || s.cover.includes(x.offset) && (s.rejected > 0 || s.cover.by >= f.first)
-	switch {
-	case x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()):
-		x.phase, x.witnessedAt, x.cleanSince, x.repeats = repeating, time.Now(), previous, 0
-	case x.phase == confirming && t.witnessed:
-		x.phase = confirmed
+	if x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()) {
+		x.phase, x.repeats, x.passedProbes = repeating, 0, 0
+		x.witnessedAt, x.cleanSince = time.Now(), previous.Add(-burstTime)
 	}
 	x.repeats++
 }
@@ -167,8 +170,7 @@ func (t *Transfer) repeat(x *experiment, f failure) error {
 	if pause, more := t.nextRepeat(x, f, h); more {
 		return t.retryAfter(x, pause)
 	}
-	twice := x.unconfirmed && h.passedAt.Before(x.since)
-	if x.phase == confirmed || t.witnessed || twice || x.direct && h.precedent() || t.hasDeadLetters() {
+	if t.hasSecondWitness(x, h) {
 		if !t.hasDeadLetters() {
 			t.evidence().recordBlame(f.code)
 		}
@@ -179,6 +181,22 @@ func (t *Transfer) repeat(x *experiment, f failure) error {
 		return t.endSweep(x)
 	}
 	return t.askForProbe(x)
+}
+
+// contested reports whether other messages have failed in the same way and then got through since about the first witness. The
+// server may then serve a few messages now and again, for which the sources compete.
+func (x *experiment) contested(h codeHistory) bool { return h.passedAt.After(x.cleanSince) }
+
+// hasSecondWitness reports whether the receiver is known to work now. In a contest only probes show that, because they
+// alternate with the failures of the message.
+func (t *Transfer) hasSecondWitness(x *experiment, h codeHistory) bool {
+	switch {
+	case x.phase == confirmed, t.hasDeadLetters(), x.direct && h.precedent():
+		return true
+	case x.contested(h):
+		return x.passedProbes >= contestedProbes
+	}
+	return t.witnessed || x.unconfirmed && h.passedAt.Before(x.since)
 }
 
 // nextRepeat reports whether the message must fail more often, and after what pause.
@@ -200,7 +218,7 @@ func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause ti
 // endSweep follows the last of a series of probes, none of which has got through.
 func (t *Transfer) endSweep(x *experiment) error {
 	if x.phase == confirming {
-		if x.failures == x.failedBefore && t.evidence().history(x.refusal.Code).passedAt.Before(x.cleanSince) {
+		if x.failures == x.failedBefore && !x.contested(t.evidence().history(x.refusal.Code)) {
 			x.phase = confirmed
 			return t.retryAfter(x, 0)
 		}

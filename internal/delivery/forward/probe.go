@@ -87,7 +87,7 @@ func (t *Transfer) askForProbe(x *experiment) error {
 		ahead.Tried[offset] = ahead.Tried[offset] || f.tried
 	}
 	x.due, t.result.Probe, t.result.Lookahead, t.result.Blocked = true, true, ahead, x.blockage(0)
-	if x.refusal.PauseStated {
+	if x.refusal.PauseStated && !t.MayProbe {
 		return x.refusal.Err
 	}
 	return fmt.Errorf("%w: %s", errProbed, x.refusal.Error()) // without its request for a pause
@@ -189,6 +189,7 @@ func (t *Transfer) judgeProbe(err error) error {
 		return t.endSweep(x)
 	case t.result.Probed.Stored:
 		x.exhausted, x.notBefore, t.result.Blocked = false, time.Time{}, x.blockage(0)
+		x.passedProbes++
 		return err
 	}
 	return t.probeFailed(x, err)
@@ -197,8 +198,7 @@ func (t *Transfer) judgeProbe(err error) error {
 // probeFailed asks for the next probe, or ends the sweep.
 func (t *Transfer) probeFailed(x *experiment, err error) error {
 	s, at, code := t.State.search, t.slots[t.ahead].Offset, codeUnknown
-	e, suspect := errors.AsType[*SuspectError](err)
-	if suspect {
+	if e, ok := errors.AsType[*SuspectError](err); ok {
 		code = e.Code
 	}
 	x.exhausted = x.exhausted && s.failed[at].count > 0
@@ -206,14 +206,10 @@ func (t *Transfer) probeFailed(x *experiment, err error) error {
 	t.evidence().recordFailedProbe()
 	x.failures, s.probedTo = x.failures+1, max(s.probedTo, at+1)
 	x.notBefore = time.Now().Add(min(t.outageAge(x)/2, maxProbePause))
-	if suspect && e.PauseStated {
-		_ = t.endSweep(x) // the probe's error has the pause
-		return e.Err
-	}
 	if !isRefusal(err) {
 		return err
 	}
-	if _, spent := t.reach(x); spent {
+	if _, spent := t.reach(x); spent || t.result.RetryAfter > 0 { // after a pause, the first message has the first chance
 		return t.endSweep(x)
 	}
 	return t.askForProbe(x)

@@ -158,6 +158,9 @@ func (s *search) limit(ms []message.Message) int {
 
 // judge applies the rule to the error of the first message that is not accepted. The State must be locked.
 func (t *Transfer) judge(err error) error {
+	if refusal, ok := errors.AsType[*SuspectError](err); ok && refusal.PauseStated {
+		t.result.RetryAfter = RetryAfter(err)
+	}
 	if t.Probe {
 		return t.judgeProbe(err)
 	}
