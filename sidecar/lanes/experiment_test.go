@@ -184,9 +184,9 @@ func TestProbeSupersedesOlderValuesOfItsKey(t *testing.T) {
 func TestLiveTrackBorrowsAWitness(t *testing.T) {
 	withWebhook(t, streams.Policy{Order: streams.OrderKey}, func(t *testing.T, s *site, r *refuser) {
 		s.put("t", "good", 100)
-		pass(15 * time.Second)
+		pass(19 * time.Second)
 		s.put("t", "bad", 1)
-		r.require(s, 15*time.Second, 100, 0)
+		r.require(s, 20*time.Second, 100, 0)
 		sender, err := r.serve(s, refusalStyle{"single", 400}) // it knows nothing of the backlog's messages
 		s.must(err)
 		s.tune(func(u *Upstream) { u.Sender = sender })
@@ -198,6 +198,24 @@ func TestLiveTrackBorrowsAWitness(t *testing.T) {
 		want(t, "copies", copies, 112)
 		want(t, "reported as duplicates", reportedAs(s, upstream.CauseUnanswered), 2)
 	})
+}
+
+func TestEachTrackIsTheOthersWitness(t *testing.T) {
+	for _, order := range []streams.Order{streams.OrderKey, streams.OrderNone, streams.LatestWins} {
+		withWebhook(t, streams.Policy{Order: order}, func(_ *testing.T, s *site, r *refuser) {
+			s.put("t", "good", 200)
+			pass(5 * time.Second)
+			s.put("t", "bad", 1)
+			r.require(s, 80*time.Second, 200, 1)
+		})
+		withWebhook(t, streams.Policy{Order: order}, func(_ *testing.T, s *site, r *refuser) {
+			s.accept("t", "good", 100)
+			s.put("t", "bad", 1)
+			r.require(s, time.Minute, 100, 0)
+			s.put("t", "goodLive", 5)
+			r.require(s, time.Minute, 105, 1)
+		})
+	}
 }
 
 func TestExperimentKeepsToRetryAfter(t *testing.T) {

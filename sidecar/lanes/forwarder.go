@@ -233,6 +233,10 @@ func (f *forwarder) demandLocked(p *streams.Policy, main, live span, end int64) 
 		d.backlog = !d.live || f.settings().FreshShare == 0
 	case o.newest != nil && !o.mainKnown: // old values with an unknown outcome must not arrive after new ones
 		d.live = true
+	case f.probes[liveTrack]:
+		d.live, f.liveNext = true, true
+	case f.probes[mainTrack], o.liveRefused: // the backlog may show that the upstream works
+		d.backlog = true
 	case f.via.Load().sendable(d.unsent) == 0: // the backlog has no use for its share
 		d.live, f.liveNext = true, true
 	case f.last[liveTrack] != nil:

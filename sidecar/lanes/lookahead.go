@@ -21,12 +21,11 @@ const (
 
 // addDistant appends the message that the sender's forward.Lookahead selects, if there is one. It gets no fate.
 //
-// The main track cannot pass the live one. So if the live track has no message left, it borrows one of the main track,
-// which sends it again later.
+// A track that has no message left, and for which the other one waits, borrows a message of that, which sends it again later.
 func (f *forwarder) addDistant(ctx context.Context, t *transmission, b *buffer) {
 	at := f.findDistant(t, b, t.track)
-	if at == 0 && t.track == liveTrack && f.cursor.Offset() >= t.from && !hasUntried(b.out[1:], f.lookahead[t.track]) {
-		at = f.findDistant(t, b, mainTrack)
+	if at == 0 && f.holdsUpOtherTrack(t) && !hasUntried(b.out[1:], f.lookahead[t.track]) {
+		at = f.findDistant(t, b, otherOf(t.track))
 		t.borrowed = at
 	}
 	if at == 0 {
@@ -47,6 +46,15 @@ func (f *forwarder) addDistant(ctx context.Context, t *transmission, b *buffer) 
 		track := f.trackOf(m)
 		f.overtaking.reach[track] = max(f.overtaking.reach[track], at+1)
 	}
+}
+
+func otherOf(track int) int { return mainTrack + liveTrack - track }
+
+func (f *forwarder) holdsUpOtherTrack(t *transmission) bool {
+	if t.track == liveTrack {
+		return f.cursor.Offset() >= t.from
+	}
+	return f.live != nil && f.overtaking.newest.full()
 }
 
 func hasUntried(ms []message.Message, ahead *forward.Lookahead) bool {
@@ -72,7 +80,7 @@ func (f *forwarder) readOne(at int64) *message.Message {
 func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
 	ahead, rest := f.lookahead[t.track], span{from: t.to, to: f.probeEnd()}
 	if track != t.track {
-		rest.from = b.out[0].QueueOffset + 1
+		rest.from = max(b.out[0].QueueOffset+1, f.live.Offset())
 	}
 	fits := func(offset int64, properties []byte) bool {
 		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wants(properties)
@@ -116,15 +124,6 @@ func (f *forwarder) findLast(s span, fits func(offset int64, properties []byte) 
 		s.to -= size
 	}
 	return found
-}
-
-// reportBorrowed reports a stored probe that its own track will send again. After a power cut before that, the range of the
-// restart covers it.
-func (f *forwarder) reportBorrowed(t *transmission, p *forward.Probed) {
-	if ledger := t.entry.scheduler.deliveries; ledger != nil && p != nil && p.Stored && p.Offset == t.borrowed {
-		source := t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), mainTrack)
-		ledger.Report(source, p.Offset, p.Offset+1, forward.CauseUnanswered)
-	}
 }
 
 // probedValues are the stored probes of a latest-wins queue. Older values of their keys must not follow them. A restart forgets

@@ -55,10 +55,11 @@ type overtaking struct {
 	survey   *split // whose keys are being collected
 	surveyed int64
 
-	liveLag   lag
-	liveDue   time.Time // of the next live batch, while there is a backlog
-	newest    newest    // under latest-wins
-	mainKnown bool      // no settled batch of the main track has an unknown outcome
+	liveLag     lag
+	liveRefused bool      // a message of the live track waits, and the main track has not had a batch since
+	liveDue     time.Time // of the next live batch, while there is a backlog
+	newest      newest    // under latest-wins
+	mainKnown   bool      // no settled batch of the main track has an unknown outcome
 }
 
 type splitsFile struct {

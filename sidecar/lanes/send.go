@@ -50,7 +50,6 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 
 	result, void := t.wait(pending)
 	f.recordSkips(t, result.Err)
-	f.reportBorrowed(t, result.Probed)
 	f.reportPastBarrier(t, result)
 	f.trackExhaustion(t, result)
 	f.lock()
@@ -313,7 +312,7 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 		return forward.Result{}
 	}
 	batch := t.route.batch(t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.policy, b.out)
-	batch.Continues, batch.Probe = t.previous != nil, t.looksAhead
+	batch.Continues, batch.Probe, batch.Borrowed = t.previous != nil, t.looksAhead, t.borrowed
 	batch.MaySetAside = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
 	if f.queue.Topic() != message.TopicTrace {
 		return t.start(batch)

@@ -43,7 +43,9 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 		f.lane.count(t.entry.scheduler, Counts{Sent: int64(t.outgoing)}, 0)
 	}
 	if o := f.overtaking; o != nil && t.track == mainTrack {
-		o.mainKnown = !t.cutShort
+		o.mainKnown, o.liveRefused = !t.cutShort || r.Blocked != nil, false // a refused message cannot arrive later
+	} else if o != nil && !void {
+		o.liveRefused = r.Blocked != nil
 	}
 	if f.halted[t.track] = f.halted[t.track] || t.cutShort; f.last[t.track] == t {
 		f.last[t.track], f.halted[t.track] = nil, false

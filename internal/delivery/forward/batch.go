@@ -91,6 +91,8 @@ type Batch struct {
 	// MayProbe says that the caller obeys Result.Probe and the pauses of a Result. Probe says that this batch is the probe.
 	// For any other caller, probes come from its ordinary batches.
 	MayProbe, Probe bool
+	// Borrowed is the offset of a candidate for the probe that another source will send too, or 0.
+	Borrowed int64
 	// MaySetAside says that the caller obeys Result.SetAside.
 	MaySetAside bool
 	// KeepKeyOrder forbids a probe to pass a message of its own key.

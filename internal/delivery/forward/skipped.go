@@ -35,6 +35,9 @@ func (t *Transfer) trackSkipped(r *request) {
 			k.from = max(k.from, slot.Offset+1)
 		case slot.Stored():
 			k.probes[slot.Offset], k.storedTo = true, max(k.storedTo, slot.Offset+1)
+			if slot.Offset == t.Borrowed {
+				st.ledger.Report(st.Source, slot.Offset, slot.Offset+1, CauseUnanswered)
+			}
 		case !k.probes[slot.Offset]: // it will be sent again, though perhaps on another track
 			k.probes[slot.Offset] = true
 			st.ledger.Report(st.Source, slot.Offset, slot.Offset+1, CauseUnanswered)
