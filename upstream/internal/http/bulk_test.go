@@ -53,6 +53,8 @@ func gzipped(text string) []byte {
 }
 
 // Each good document is stored, and a second time only within a reported range. Exactly the messages with a bad one become dead letters.
+//
+//test:long
 func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 	for seed := range uint64(60) {
 		synctest.Test(t, func(t *testing.T) {
@@ -68,7 +70,7 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 				documents := make([]string, max(rng.IntN(16)-10, 1))
 				for j := range documents {
 					documents[j] = fmt.Sprintf("%d.%d", i, j)
-					if rng.IntN(10) == 0 {
+					if rng.IntN(10) == 0 && i < len(ms)-1 { // a bad message waits for a later one
 						documents[j], bad = "bad", append(bad, int64(i))
 					} else {
 						good[documents[j]] = int64(i)
@@ -80,7 +82,7 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 					ms[i].SetProperty(httpprops.ContentEncoding, "gzip")
 				}
 			}
-			d := newServer(t, x.respond).driver(Options{Raw: seed%4 > 0, Gzip: seed%5 == 0})
+			d := newServer(t, x.respond).driver(Options{URL: "/_bulk", Raw: seed%4 > 0, Gzip: seed%5 == 0})
 			dead, waiting := deliver(t, d, ms)
 			if !slices.Equal(dead, slices.Compact(bad)) || waiting > 0 {
 				t.Errorf("seed %d: dead letters %v, want %v; %d wait", seed, dead, bad, waiting)
@@ -98,13 +100,13 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 }
 
 func TestBlockedIndexMakesNoDeadLetter(t *testing.T) {
-	for _, raw := range []bool{false, true} {
+	for blocked, raw := range map[int]bool{400: true, 403: false, 404: true, 500: false} {
 		synctest.Test(t, func(t *testing.T) {
 			status := http.StatusCreated
 			x := &index{copies: map[string]int{}, statusOf: func(string) int { return status }}
 			d, ms := newServer(t, x.respond).driver(Options{Raw: raw}), withBodies(slices.Repeat([]string{indexing("d")}, 21)...)
 			forwardtest.SendAll(t, d, ms[:1])
-			status = http.StatusForbidden
+			status = blocked
 			if dead, waiting := deliver(t, d, ms[1:]); waiting != 20 {
 				t.Fatalf("%d wait; dead letters %v", waiting, dead)
 			}
@@ -121,9 +123,65 @@ func TestFailureAtTheEndOfALongResponseIsFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := &index{copies: map[string]int{}, statusOf: func(document string) int { return map[string]int{"d": 201, "bad": 400}[document] }}
 		s := newServer(t, x.respond)
-		dead, _ := deliver(t, s.driver(Options{Raw: true}), withBodies(append(slices.Repeat([]string{indexing("d")}, 3000), indexing("bad"))...))
-		if !slices.Equal(dead, []int64{3000}) || len(s.received()) != 1 {
-			t.Errorf("%d dead letters after %d requests", len(dead), len(s.received()))
+		ms := withBodies(append(slices.Repeat([]string{indexing("d")}, 3000), indexing("bad"))...)
+		n, err := s.driver(Options{Raw: true}).Send(t.Context(), forwardtest.Orders(0, ms))
+		if n != 3000 || !strings.Contains(fmt.Sprint(err), "an_exception") || len(s.received()) != 1 {
+			t.Errorf("%d accepted after %d requests: %v", n, len(s.received()), err)
 		}
 	})
+}
+
+func TestRemaindersOutlastPartlyStoredProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := &index{copies: map[string]int{}, statusOf: func(document string) int {
+			if document == "bad" {
+				return http.StatusBadRequest
+			}
+			return http.StatusCreated
+		}}
+		d := newServer(t, x.respond).driver(Options{URL: "/_bulk"})
+		dead, _ := deliver(t, d, withBodies(indexing("a", "bad"), indexing("bad", "b"), indexing("c", "bad"), indexing("d")))
+		if !slices.Equal(dead, []int64{0, 1, 2}) || fmt.Sprint(x.copies) != "map[a:1 b:1 c:1 d:1]" {
+			t.Errorf("dead letters %v; stored %v", dead, x.copies)
+		}
+	})
+}
+
+func TestSuccessCountsOnlyIfItConfirms(t *testing.T) {
+	for _, c := range []struct {
+		path, response string
+		dead, waiting  int
+	}{
+		{"/_bulk", `{"errors":false}`, 0, 0},
+		{"/_bulk", `{"errors":true}`, 0, 1},
+		{"/_bulk", `{"items":[{"index":{"error":"` + strings.Repeat("x", maxResponse) + `"}}]}`, 0, 1},
+		{"/write?db=plant", strings.Repeat(" ", maxResponse) + "no", 0, 1},
+		{"/", `{"partialSuccess":{"rejectedSpans":1}}`, 1, 0},
+	} {
+		for encoding, body := range map[string][]byte{"identity": []byte(c.response), "gzip": gzipped(c.response)} {
+			synctest.Test(t, func(t *testing.T) {
+				d := newServer(t, func(w http.ResponseWriter, _ received) {
+					w.Header().Set("Content-Encoding", encoding)
+					_, _ = w.Write(body)
+				}).driver(Options{URL: c.path})
+				dead, rest, err := drain(t, d, withBodies(indexing("d")))
+				if len(dead) != c.dead || len(rest) != c.waiting {
+					t.Errorf("%.80q as %s: dead letters %v, then %v", c.response, encoding, dead, err)
+				}
+			})
+		}
+	}
+}
+
+func TestRelayOfASidecarConfirmsRemoteWrite2(t *testing.T) {
+	for header, waiting := range map[string]int{"Sluice-Input": 0, "Server": 1} {
+		synctest.Test(t, func(t *testing.T) {
+			ms := relayedTo("/api/v1/write")
+			ms[0].SetProperty(httpprops.ContentType, "application/x-protobuf;proto=io.prometheus.write.v2.Request")
+			_, rest, err := drain(t, newServer(t, respondWith(http.StatusNoContent, header, "1")).driver(Options{}), ms)
+			if len(rest) != waiting {
+				t.Errorf("with %s: %v", header, err)
+			}
+		})
+	}
 }

@@ -29,42 +29,67 @@ func drain(t *testing.T, d *Driver, ms []message.Message) (rejected []int64, res
 	return rejected, nil, nil
 }
 
+//test:long
 func TestStatusesAreClassified(t *testing.T) {
-	const dead, waits, inDoubt = "a dead letter", "transient", "in doubt"
 	for _, c := range []struct {
-		statuses []int
-		url      string
-		want     string
+		statuses                 []int
+		deadAlone, deadAmongGood int
 	}{
-		{[]int{400, 409, 413, 414, 422, 431}, "", dead},
-		{[]int{404, 410}, "/{id}", dead},
-		{[]int{401, 403}, "/{id}", waits},
-		{[]int{301, 304, 307, 401, 403, 404, 405, 407, 408, 410, 415, 425, 429}, "/{topic}", waits},
-		{[]int{302, 303, 500, 502, 503, 504, 507}, "", inDoubt},
+		{[]int{413}, 1, 1},
+		{[]int{400, 403, 404, 405, 409, 410, 414, 415, 422, 425, 429, 431, 500, 501, 507}, 0, 1},
+		{[]int{301, 302, 303, 304, 307, 401, 407, 408, 502, 503, 504, 511}, 0, 0},
 	} {
 		for _, status := range c.statuses {
 			synctest.Test(t, func(t *testing.T) {
-				var proven atomic.Bool
-				d := newServer(t, func(w http.ResponseWriter, _ received) {
-					if proven.Swap(true) {
+				s := newServer(t, func(w http.ResponseWriter, r received) {
+					if r.body == "bad" {
 						w.WriteHeader(status)
 					}
-				}).driver(Options{URL: c.url})
-				_, err := d.Send(t.Context(), forwardtest.Orders(1, described()))
-				must(t, err)
-				n, err := d.Send(t.Context(), forwardtest.Orders(0, described()))
-				got := waits
-				if note, _ := d.Ledger().Note(forward.Source{Topic: "orders"}); note.Sent > 0 {
-					got = inDoubt
-				} else if !errors.Is(err, forward.ErrUnavailable) {
-					got = dead
-				}
-				if n != 0 || got != c.want || !strings.Contains(err.Error(), fmt.Sprint(status)) {
-					t.Errorf("%d: %d accepted, then %v, which is %s; want %s", status, n, err, got, c.want)
+				})
+				alone, _ := deliver(t, s.driver(Options{}), withBodies("good", "bad"))
+				amongGood, _ := deliver(t, s.driver(Options{}), withBodies("good", "bad", "good", "good"))
+				if len(alone) != c.deadAlone || len(amongGood) != c.deadAmongGood {
+					t.Errorf("%d: dead letters %v alone, and %v among good messages", status, alone, amongGood)
 				}
 			})
 		}
 	}
+}
+
+func TestRepeatIsReportedUnlessNothingWasStored(t *testing.T) {
+	for _, c := range []struct {
+		statuses     []int
+		one, several bool
+	}{
+		{[]int{301, 307, 401, 404, 405, 407, 410, 414, 415, 431}, false, false},
+		{[]int{400, 403, 408, 409, 422, 429}, false, true},
+		{[]int{302, 303, 500, 502, 503, 504, 507}, true, true},
+	} {
+		for _, status := range c.statuses {
+			for i, ms := range [][]message.Message{withBodies("a"), withBodies("a", "b"), withBodies("a\nb"), withBodies(`{"a":[1,2]}`), relayedTo("/")} {
+				synctest.Test(t, func(t *testing.T) {
+					d := newServer(t, respondWith(status)).driver(Options{Raw: true})
+					_, _, _ = drain(t, d, ms)
+					_, _, err := drain(t, d, ms)
+					if reported := len(d.Stats().Ranges) > 0; reported != (c.one || i > 0 && c.several) || !strings.Contains(err.Error(), fmt.Sprint(status)) {
+						t.Errorf("%d to request %d: ranges %v after %v", status, i, d.Stats().Ranges, err)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestErrorQuotesTheTextOfAPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newServer(t, func(w http.ResponseWriter, _ received) {
+			w.WriteHeader(http.StatusBadRequest)
+			_, _ = fmt.Fprint(w, "<html><title>Certificate error</title><style>p {}</style>\n<p>No&#27; entry</p><!-- padding")
+		}).driver(Options{})
+		if err := sendOne(t, d, 0, 1); !strings.Contains(err.Error(), "400 Bad Request: Certificate error No entry;") {
+			t.Error(err)
+		}
+	})
 }
 
 func TestBadMessagesAreFoundInABatch(t *testing.T) {
@@ -77,14 +102,14 @@ func TestBadMessagesAreFoundInABatch(t *testing.T) {
 				lines.Add(int64(strings.Count(r.body, "\n")))
 			}
 		}), forwardtest.Spooled(0, 200)
-		bad := []int64{1, 2, 3, 4, 5, 77, 78, 199}
+		bad := []int64{1, 2, 3, 4, 5, 77, 78, 198}
 		for _, i := range bad {
 			ms[i].Body = []byte("bad")
 		}
 		d := s.driver(Options{Lines: true})
-		rejected, _, err := drain(t, d, ms)
-		if err != nil || !slices.Equal(rejected, bad) || lines.Load() != 192 || len(d.Stats().Ranges) > 0 {
-			t.Errorf("%d stored, %v rejected, ranges %v: %v", lines.Load(), rejected, d.Stats().Ranges, err)
+		rejected, waiting := deliver(t, d, ms)
+		if waiting > 0 || !slices.Equal(rejected, bad) || lines.Load() != 192 {
+			t.Errorf("%d stored, %v rejected, %d wait", lines.Load(), rejected, waiting)
 		}
 	})
 }
@@ -125,8 +150,8 @@ func TestForbiddenURLIsADeadLetterOnlyWhileTheCredentialsWork(t *testing.T) {
 		if _, err := d.Send(t.Context(), forwardtest.Orders(1, ms[1:2])); err != nil {
 			t.Fatal(err)
 		}
-		if rejected, _, err := drain(t, d, ms); err != nil || !slices.Equal(rejected, []int64{0}) {
-			t.Errorf("rejected %v, then %v; want only the first", rejected, err)
+		if rejected, waiting := deliver(t, d, ms); waiting > 0 || !slices.Equal(rejected, []int64{0}) {
+			t.Errorf("rejected %v, and %d wait; want only the first", rejected, waiting)
 		}
 	})
 }
@@ -153,10 +178,10 @@ func TestURLThatComesAndGoesMakesNoDeadLetters(t *testing.T) {
 func TestDeliveryToRocketMQProvesNoSettings(t *testing.T) {
 	for broker, letters := range map[string]int{"": 1, "broker-a": 0} {
 		synctest.Test(t, func(t *testing.T) {
-			d, source := newServer(t, respondWith(http.StatusBadRequest)).driver(Options{}), forward.Source{Topic: "orders"}
+			d, source := newServer(t, respondWith(http.StatusBadRequest, "Content-Type", "text/plain")).driver(Options{}), forward.Source{Topic: "orders"}
 			d.Ledger().State(source, 0)
 			d.Ledger().WithState(source, func(s *forward.State) { s.Acked, s.Target.BrokerName = 5, broker })
-			if rejected, _, err := drain(t, d, forwardtest.Spooled(5, 6)); len(rejected) != letters {
+			if rejected, _, err := drain(t, d, asRemoteWrite(forwardtest.Spooled(5, 6))); len(rejected) != letters {
 				t.Errorf("after broker %q: rejected %v, then %v", broker, rejected, err)
 			}
 		})

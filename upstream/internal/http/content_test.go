@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
@@ -32,15 +33,28 @@ func relayedTo(paths ...string) []message.Message {
 	return ms
 }
 
-// deliver sends as a route does, with probes, and returns the offsets of the dead letters and how many messages still wait.
+func asRemoteWrite(ms []message.Message) []message.Message {
+	for i := range ms {
+		ms[i].SetProperty(httpprops.ContentType, "application/x-protobuf")
+		ms[i].SetProperty(httpprops.ContentEncoding, "snappy")
+	}
+	return ms
+}
+
+// deliver sends as a route does, with probes, for up to 30 minutes. It returns the offsets of the dead letters and how many messages still wait.
 func deliver(t *testing.T, d *Driver, ms []message.Message) (dead []int64, waiting int) {
 	b := forwardtest.Orders(0, ms)
 	b.MayProbe = true
-	for attempts := 0; len(b.Messages) > 0 && attempts < 20+4*len(ms); attempts++ {
+	for began := time.Now(); len(b.Messages) > 0 && time.Since(began) < 30*time.Minute; {
 		r := d.Start(t.Context(), b).Wait()
 		b.Messages, b.Probe = b.Messages[r.Accepted:], r.Probe
-		if forward.Rejection(r.Err) != nil {
+		switch {
+		case forward.Rejection(r.Err) != nil:
 			dead, b.Messages = append(dead, b.Messages[0].QueueOffset), b.Messages[1:]
+		case r.Blocked != nil:
+			time.Sleep(max(r.Blocked.Pause, forward.RetryAfter(r.Err), time.Millisecond))
+		case r.Err != nil:
+			time.Sleep(max(forward.RetryAfter(r.Err), 5*time.Second, time.Since(began)/4))
 		}
 	}
 	return dead, len(b.Messages)
@@ -91,14 +105,14 @@ func TestRelayedRequestsAreReplayedInEveryFormat(t *testing.T) {
 	}
 }
 
-func TestRelayedRequestPassesNoneOfItsOwnPath(t *testing.T) {
+func TestRemoteWriteKeepsItsOrderAroundRefusedRequests(t *testing.T) {
 	const old = 600 // more than make a long run
 	for name, c := range map[string]struct {
 		paths         []string
 		tooOld        int
 		dead, waiting int
 	}{
-		"old samples first":     {paths: slices.Repeat([]string{"/write"}, old+100), tooOld: old, dead: old},
+		"a run of old samples":  {paths: slices.Repeat([]string{"/write"}, old+100), tooOld: old + 1, dead: old},
 		"one path is missing":   {paths: []string{"/logs", "/logs", "/events", "/write", "/write", "/logs", "/write"}, dead: 4},
 		"then old samples":      {paths: []string{"/query", "/write", "/write", "/write", "/write"}, tooOld: 3, dead: 3},
 		"every path is missing": {paths: []string{"/logs", "/events", "/logs"}, waiting: 3},
@@ -110,13 +124,13 @@ func TestRelayedRequestPassesNoneOfItsOwnPath(t *testing.T) {
 				switch {
 				case r.URL.Path != "/write":
 					w.WriteHeader(http.StatusNotFound)
-				case r.body < fmt.Sprintf("%05d", c.tooOld):
-					http.Error(w, "too old sample", []int{400, 500}[r.body[4]%2])
+				case r.body > "00000" && r.body < fmt.Sprintf("%05d", c.tooOld):
+					http.Error(w, "out of bounds", http.StatusBadRequest)
 				default:
 					stored = append(stored, r.body)
 				}
 			})
-			dead, waiting := deliver(t, s.driver(Options{}), relayedTo(c.paths...))
+			dead, waiting := deliver(t, s.driver(Options{}), asRemoteWrite(relayedTo(c.paths...)))
 			if len(dead) != c.dead || waiting != c.waiting || len(stored) != len(c.paths)-c.dead-c.waiting || !slices.IsSorted(stored) {
 				t.Errorf("%s: %d dead, %d waiting, stored %v", name, len(dead), waiting, stored)
 			}

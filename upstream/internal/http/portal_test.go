@@ -1,6 +1,7 @@
 package http
 
 import (
+	"crypto/tls"
 	"net/http"
 	"slices"
 	"strings"
@@ -43,6 +44,27 @@ func behindPortal(t *testing.T, o Options) (*Driver, *atomic.Bool) {
 			_, _ = w.Write([]byte(loginPage))
 		}
 	}).driver(o), &captive
+}
+
+func TestLoginPageOverTLSIsNoDelivery(t *testing.T) {
+	for _, bodies := range [][]string{{"redirect"}, {"valid", "page"}} {
+		synctest.Test(t, func(t *testing.T) {
+			const address = "127.0.0.1:8443"
+			serverTLS, clientTLS := tlsConfigs(t)
+			s := newServer(t, nil)
+			s.serve(tls.NewListener(s.listen(address), serverTLS), func(w http.ResponseWriter, r received) {
+				if r.URL.Path == "/login" || r.body == "page" {
+					_, _ = w.Write([]byte(loginPage))
+				} else if r.body == "redirect" {
+					http.Redirect(w, r.Request, "/login", http.StatusTemporaryRedirect)
+				}
+			})
+			dead, rest, err := drain(t, s.driver(Options{URL: "https://" + address, TLS: clientTLS}), withBodies(bodies...))
+			if dead != nil || len(rest) != 1 || !strings.Contains(err.Error(), "Log in") {
+				t.Errorf("%v: dead letters %v, then %v", bodies, dead, err)
+			}
+		})
+	}
 }
 
 func possibleLosses(d *Driver) []forward.Range {

@@ -19,13 +19,13 @@ func TestProofOutlastsARestartWithTheSameSettings(t *testing.T) {
 		released, proven bool
 	}{
 		"same": {proven: true}, "other queue": {queue: 1, proven: true}, "timeout": {after: Options{Timeout: time.Minute}, proven: true},
-		"earlier release": {released: true, proven: true}, "format": {after: Options{Lines: true}}, "token": {after: Options{Token: "new"}},
+		"earlier release": {released: true, proven: true}, "format": {after: Options{Raw: true}}, "token": {after: Options{Token: "new"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var used atomic.Bool
 			s, notes := newServer(t, func(w http.ResponseWriter, _ received) {
 				if used.Swap(true) {
-					w.WriteHeader(http.StatusBadRequest)
+					http.Error(w, "out of bounds", http.StatusBadRequest)
 				}
 			}), new(forwardtest.NoteStore)
 			start := func(o Options) *Driver {
@@ -43,7 +43,7 @@ func TestProofOutlastsARestartWithTheSameSettings(t *testing.T) {
 				saved[0].Proven = 0
 				notes.KeepNotes(saved)
 			}
-			_, err := start(c.after).Send(t.Context(), forwardtest.Orders(c.queue, forwardtest.Spooled(1, 2)))
+			_, err := start(c.after).Send(t.Context(), forwardtest.Orders(c.queue, asRemoteWrite(forwardtest.Spooled(1, 2))))
 			if (forward.Rejection(err) != nil) != c.proven {
 				t.Errorf("%s: got %v", name, err)
 			}
