@@ -100,13 +100,14 @@ type Response struct {
 	NewIDsFrom, NewIDsTo int64
 }
 
-// A Slot tracks one message of a batch, whose content is not kept. The driver sets the first five fields.
+// A Slot tracks one message of a batch, whose content is not kept. The driver sets the first six fields.
 type Slot struct {
 	Err      error  // why it is Refused or Unknown
 	Sequence uint64 // its position at the receiver, if it is stored there and that has sequences
 	Status   Status
 	Tracked  bool // Sequence belongs to the stream that is watched for losses
 	SharedID bool // its id may also be that of another source's message
+	Partial  bool // it has failed, but this request has stored some of its records, so it can be a witness
 
 	// Not for DedupCursor. A driver whose receiver can store a message after one that has failed must obey Remembered.
 	Remembered bool // the outcome is that of an earlier attempt, so the message must not be sent

@@ -146,7 +146,8 @@ func (t *Transfer) recordStored(r *request, accepted int) {
 	found := false
 	for i := range r.slots {
 		slot := &r.slots[i]
-		if !slot.Stored() || slot.Remembered {
+		witness := slot.Stored() || slot.Partial && i > accepted
+		if !witness || slot.Remembered {
 			continue
 		}
 		found = true
@@ -155,7 +156,7 @@ func (t *Transfer) recordStored(r *request, accepted int) {
 			s.storedTo, s.itemized = max(s.storedTo, slot.Offset+1), s.itemized || !t.Probe
 			s.cover = cover{s.storedTo, t.attempt, time.Now()}
 		}
-		if t.State.search != nil {
+		if t.State.search != nil && slot.Stored() {
 			t.exonerate(slot.Offset)
 		}
 	}

@@ -187,10 +187,10 @@ func (t *Transfer) judgeProbe(err error) error {
 			s.renewCandidates()
 		}
 		return t.endSweep(x)
-	case t.result.Probed.Stored:
+	case t.result.Probed.Stored, t.slots[t.ahead].Partial:
 		x.exhausted, x.notBefore, t.result.Blocked = false, time.Time{}, x.blockage(0)
 		x.passedProbes++
-		return err
+		return errProbed
 	}
 	return t.probeFailed(x, err)
 }

@@ -57,6 +57,7 @@ func (r *request) judgeActions(resp *response, slot *forward.Slot) {
 		slot.Status, slot.Err = forward.Refused, r.itemError(resp, mildest, "")
 	default:
 		slot.Status, slot.Err = forward.Unknown, r.itemError(resp, mildest, replayWarning)
+		slot.Partial = len(rest.missing) < len(resp.Items)
 		r.setRemainder(rest)
 	}
 }

@@ -66,8 +66,10 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 				return []int{201, 201, 201, 201, 429, 503}[rng.IntN(6)]
 			}}
 			ms, good, bad := forwardtest.Spooled(0, 30), map[string]int64{}, []int64(nil)
+			divisible := map[int64]bool{}
 			for i := range ms {
 				documents := make([]string, max(rng.IntN(16)-10, 1))
+				divisible[int64(i)] = len(documents) > 1
 				for j := range documents {
 					documents[j] = fmt.Sprintf("%d.%d", i, j)
 					if rng.IntN(10) == 0 && i < len(ms)-1 { // a bad message waits for a later one
@@ -91,7 +93,8 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 				reported := slices.ContainsFunc(d.Stats().Ranges, func(r forward.Range) bool {
 					return r.Cause == forward.CauseUnanswered && r.From <= offset && offset < r.To
 				})
-				if n := x.copies[document]; n == 0 || n > 1 && !reported || reported && !lossy {
+				// A message that is sent ahead and stored in part is reported at once.
+				if n := x.copies[document]; n == 0 || n > 1 && !reported || reported && !lossy && !divisible[offset] {
 					t.Errorf("seed %d: %d copies of %s, with %+v", seed, n, document, d.Stats().Ranges)
 				}
 			}
@@ -143,6 +146,17 @@ func TestRemaindersOutlastPartlyStoredProbes(t *testing.T) {
 		dead, _ := deliver(t, d, withBodies(indexing("a", "bad"), indexing("bad", "b"), indexing("c", "bad"), indexing("d")))
 		if !slices.Equal(dead, []int64{0, 1, 2}) || fmt.Sprint(x.copies) != "map[a:1 b:1 c:1 d:1]" {
 			t.Errorf("dead letters %v; stored %v", dead, x.copies)
+		}
+	})
+}
+
+func TestBadDocumentInEveryRequestBlocksNoQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := &index{copies: map[string]int{}, statusOf: func(document string) int { return map[string]int{"d": 201, "bad": 400}[document] }}
+		d := newServer(t, x.respond).driver(Options{URL: "/_bulk"})
+		_, waiting := deliver(t, d, withBodies(slices.Repeat([]string{indexing("d", "bad")}, 50)...))
+		if waiting > 1 || x.copies["d"] != 50 {
+			t.Errorf("%d wait; stored %v", waiting, x.copies)
 		}
 	})
 }

@@ -45,16 +45,20 @@ func asRemoteWrite(ms []message.Message) []message.Message {
 func deliver(t *testing.T, d *Driver, ms []message.Message) (dead []int64, waiting int) {
 	b := forwardtest.Orders(0, ms)
 	b.MayProbe = true
+	movedAt := time.Now()
 	for began := time.Now(); len(b.Messages) > 0 && time.Since(began) < 30*time.Minute; {
 		r := d.Start(t.Context(), b).Wait()
 		b.Messages, b.Probe = b.Messages[r.Accepted:], r.Probe
+		if r.Accepted > 0 || r.Blocked != nil {
+			movedAt = time.Now()
+		}
 		switch {
 		case forward.Rejection(r.Err) != nil:
 			dead, b.Messages = append(dead, b.Messages[0].QueueOffset), b.Messages[1:]
 		case r.Blocked != nil:
 			time.Sleep(max(r.Blocked.Pause, forward.RetryAfter(r.Err), time.Millisecond))
 		case r.Err != nil:
-			time.Sleep(max(forward.RetryAfter(r.Err), 5*time.Second, time.Since(began)/4))
+			time.Sleep(max(forward.RetryAfter(r.Err), time.Second, time.Since(movedAt)/4))
 		}
 	}
 	return dead, len(b.Messages)

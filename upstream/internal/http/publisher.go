@@ -69,7 +69,6 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forwa
 	if slots[0].Remembered {
 		if i := slices.IndexFunc(slots, func(s forward.Slot) bool { return !s.Remembered }); i > 0 {
 			r.slots = slots[:i]
-			r.clearDoubts(slots[i:])
 		}
 		return r, nil
 	}
@@ -94,7 +93,6 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forwa
 	r.call.api.Prepare(r.call.url)
 	r.key = idempotencyKey(source, ms[:n], &r.call)
 	key := r.key
-	r.clearDoubts(slots[n:])
 	if r.resume() {
 		key = idempotencyKey(source, ms[:n], &r.call)
 	}

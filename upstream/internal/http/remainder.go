@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 )
 
@@ -40,16 +39,6 @@ func (r *request) setRemainder(rest *remainder) {
 		return
 	}
 	r.d.remainders.Store(r.t.Source, list[:min(len(list), maxRemainders)])
-}
-
-// clearDoubts keeps the forward.Core from reporting messages after the request, of which only a remainder will be sent.
-func (r *request) clearDoubts(later []forward.Slot) {
-	for _, rest := range r.remainders() {
-		i, found := slices.BinarySearchFunc(later, rest.offset, func(s forward.Slot, offset int64) int { return cmp.Compare(s.Offset, offset) })
-		if found && rest.certain {
-			later[i].FirstCopy = true
-		}
-	}
 }
 
 // resume leaves out the actions that earlier attempts have stored, and reports whether there are any.
