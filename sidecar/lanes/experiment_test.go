@@ -181,6 +181,21 @@ func TestProbeSupersedesOlderValuesOfItsKey(t *testing.T) {
 	})
 }
 
+func TestOldValueStaysSupersededAfterAnOperatorsPause(t *testing.T) {
+	withWebhook(t, streams.Policy{Order: streams.LatestWins}, func(t *testing.T, s *site, r *refuser) {
+		r.refuse(func(body []byte) bool { return firstOffset(body) || bytes.HasSuffix(body, []byte("~1~")) })
+		s.accept("t", "goodA", 1)
+		s.put("t", "goodB", 2)
+		r.require(s, 15*time.Second, 1, 0)
+		resume, err := s.pause([]*forwarder{s.forwarder("core", s.spool.Queue("t", 0))})
+		resume()
+		s.must(err)
+		r.refuse(nil)
+		r.require(s, time.Minute, 2, 0)
+		want(t, "order", [2]int(r.arrivals()), [...]int{2, 0})
+	})
+}
+
 func TestLiveTrackBorrowsAWitness(t *testing.T) {
 	withWebhook(t, streams.Policy{Order: streams.OrderKey}, func(t *testing.T, s *site, r *refuser) {
 		s.put("t", "good", 100)

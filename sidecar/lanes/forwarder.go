@@ -290,7 +290,10 @@ func (f *forwarder) followLocked(r *route) {
 // resetLocked drops what the forwarder knows about its queue. It continues as after a restart.
 func (f *forwarder) resetLocked() {
 	f.setKeyed(false)
-	f.loaded, f.probed = nil, probedValues{}
+	if f.probed.cursor != cursorOf(f.queue, f.lane.upstream) { // otherwise the sender still knows those probes
+		f.probed = probedValues{}
+	}
+	f.loaded = nil
 	f.position, f.overtaking, f.owed, f.lag = position{}, nil, nil, lag{behind: true}
 }
 

@@ -129,6 +129,7 @@ func (f *forwarder) findLast(s span, fits func(offset int64, properties []byte) 
 // probedValues are the stored probes of a latest-wins queue. Older values of their keys must not follow them. A restart forgets
 // them, but then sends the probes again too, so the newest value still arrives last.
 type probedValues struct {
+	cursor *spool.Cursor
 	newest newest
 	to     int64 // offset of the furthest
 }
@@ -147,7 +148,7 @@ func (f *forwarder) noteProbed(t *transmission, p *forward.Probed) {
 		return
 	}
 	if f.probed.to <= f.cursor.Offset() {
-		f.probed.newest = newest{}
+		f.probed = probedValues{cursor: f.cursor, newest: newest{}}
 	}
 	if m := f.readOne(p.Offset); m != nil {
 		key, _ := message.Property(m.Properties, t.policy.OrderingKey)
