@@ -14,8 +14,8 @@ const (
 )
 
 // An Allowance is the time that a server gets to respond to a request that it has received in full. It serves
-// servers that would store each repeat. A missing response gives only its own sender more time, until that gets
-// a response, because the link may have lost it. A slow response gives all senders more time.
+// servers that would store each repeat. A missing response gives its own sender more time until that gets a response,
+// and the others only until any does, because the link may have lost it. A slow response gives all senders more time.
 //
 // It is safe for concurrent use, and its lock is a leaf.
 type Allowance[Sender comparable] struct {
@@ -23,6 +23,7 @@ type Allowance[Sender comparable] struct {
 
 	mu      sync.Mutex
 	raised  map[Sender]time.Duration
+	shared  time.Duration // the highest of those since the last response
 	slowest time.Duration // of the recent responses
 	slowAt  time.Time
 }
@@ -36,7 +37,7 @@ func NewAllowance[Sender comparable](timeout time.Duration) *Allowance[Sender] {
 func (a *Allowance[Sender]) For(sender Sender) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return min(max(a.timeout, a.raised[sender], 2*a.slowest), maxAllowance*a.timeout)
+	return min(max(a.timeout, a.raised[sender], a.shared, 2*a.slowest), maxAllowance*a.timeout)
 }
 
 // Exceeded records that a sender has got no response in the time that it was allowed.
@@ -44,6 +45,7 @@ func (a *Allowance[Sender]) Exceeded(sender Sender, allowed time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.raised[sender] = allowanceGrowth * allowed
+	a.shared = max(a.shared, a.raised[sender])
 }
 
 // Answered records how long a sender has waited for a response.
@@ -51,6 +53,7 @@ func (a *Allowance[Sender]) Answered(sender Sender, waited time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.raised, sender)
+	a.shared = 0
 	if waited >= a.slowest*3/4 {
 		a.slowest, a.slowAt = max(a.slowest, waited), time.Now()
 	} else if time.Since(a.slowAt) >= slowPeriod {

@@ -18,6 +18,7 @@ func TestAllowanceFollowsTheServer(t *testing.T) {
 		for _, seconds := range []time.Duration{10, 30, 90, 270, 300, 300} {
 			want("first", seconds)
 			a.Exceeded("first", a.For("first"))
+			want("other", min(3*seconds, 300))
 			a.Answered("other", 0)
 			want("other", 10)
 		}

@@ -154,8 +154,8 @@ func TestBadDocumentInEveryRequestBlocksNoQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := &index{copies: map[string]int{}, statusOf: func(document string) int { return map[string]int{"d": 201, "bad": 400}[document] }}
 		d := newServer(t, x.respond).driver(Options{URL: "/_bulk"})
-		_, waiting := deliver(t, d, withBodies(slices.Repeat([]string{indexing("d", "bad")}, 50)...))
-		if waiting > 1 || x.copies["d"] != 50 {
+		_, waiting := deliver(t, d, withBodies(slices.Repeat([]string{indexing("d", "bad")}, maxRemainders+5)...))
+		if waiting > 1 || x.copies["d"] != maxRemainders+5 {
 			t.Errorf("%d wait; stored %v", waiting, x.copies)
 		}
 	})

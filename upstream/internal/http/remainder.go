@@ -29,7 +29,8 @@ func (r *request) remainders() []*remainder {
 // setRemainder replaces the request's remainder, or removes it if rest is nil. It also drops those of messages that the
 // source has passed and, beyond maxRemainders, the one that is needed last.
 func (r *request) setRemainder(rest *remainder) {
-	list := slices.DeleteFunc(r.remainders(), func(old *remainder) bool { return old.key == r.key || old.offset < r.t.State.Acked })
+	first := r.t.Messages[0].QueueOffset
+	list := slices.DeleteFunc(r.remainders(), func(old *remainder) bool { return old.key == r.key || old.offset < first })
 	if rest != nil {
 		list = append(list, rest)
 		slices.SortFunc(list, func(a, b *remainder) int { return cmp.Compare(a.offset, b.offset) })
