@@ -28,6 +28,7 @@ type entry struct {
 	waitingSince         time.Time   // zero while it is in no queue
 	retry                *retryState // its own consecutive failures; nil if there are none
 	pauses               *retryState // requests for a pause since its own last acknowledgement
+	failedAt             time.Time   // end of its last batch, if that had an error and stored nothing
 	restUntil            time.Time   // see forward.Blockage.Pause
 	compression          float64     // factor by which its last batch has shrunk; 0 if unknown
 	largeBytes           int64       // of the message that it has last held back; see cutMessage

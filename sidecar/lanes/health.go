@@ -136,7 +136,7 @@ func (s *scheduler) probeAtLocked(e *entry) time.Time {
 	return later(at, o.reservedUntil)
 }
 
-// nextProbeLocked gives the probe to the entry that has failed least among those that are due.
+// nextProbeLocked gives the probe to the entry whose last failure is the oldest among those that are due.
 func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration) {
 	o := s.outage
 	if o.probing {
@@ -151,7 +151,7 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 		for e := range q.entries {
 			if early := s.probeAtLocked(e).Sub(now); early > 0 {
 				wait = min(wait, early)
-			} else if best == nil || e.failures() < best.failures() {
+			} else if best == nil || e.failedAt.Before(best.failedAt) {
 				best = e
 			}
 		}
@@ -170,16 +170,9 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 	return t, 0
 }
 
-func (e *entry) failures() int {
-	if e.retry == nil {
-		return 0
-	}
-	return e.retry.failures
-}
-
 func (s *scheduler) succeededLocked(e *entry) {
 	s.successes, s.lastAccepted, e.retry = s.successes+1, time.Now(), nil
-	s.pauses, e.pauses = nil, nil
+	s.pauses, e.pauses, e.failedAt = nil, nil, time.Time{}
 	s.acceptedTopic = cmp.Or(s.acceptedTopic, e.topic)
 	s.sender.Load().contact.recordLocked(nil)
 	s.endOutageLocked()
@@ -196,11 +189,15 @@ func (s *scheduler) endOutageLocked() {
 
 // followExperimentLocked applies what the result of a batch says about a refused message.
 func (s *scheduler) followExperimentLocked(e *entry, r forward.Result) {
-	const reservation = time.Second // in case the entry does not return
+	const reservation = time.Second      // in case the entry does not return
+	if r.Err != nil && r.Accepted == 0 { // also in an experiment, or its repeats would take every probe of an outage
+		e.failedAt = time.Now()
+	}
 	if r.Probed != nil && r.Probed.Stored {
 		s.succeededLocked(e)
 	}
-	if o := s.outage; o != nil && r.Lookahead != nil {
+	inTrials := r.Blocked == nil && errors.Is(r.Err, forward.ErrNextTrial)
+	if o := s.outage; o != nil && (r.Lookahead != nil || inTrials) {
 		o.reservedFor, o.reservedUntil = e, later(time.Now(), s.quietUntil).Add(reservation)
 	} else if o != nil && o.reservedFor == e {
 		o.reservedFor, o.reservedUntil = nil, time.Time{}

@@ -34,6 +34,8 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 			f.faultLocked(err)
 		} else if len(t.fates) > 0 {
 			f.fault = nil
+		} else if r.Blocked != nil { // the restarts have led to a response
+			f.fault, f.restarts = nil, 0
 		}
 		t.cutShort, f.probes[t.track] = err != nil || r.Err != nil, r.Probe && err == nil
 		f.lookahead[t.track] = r.Lookahead

@@ -72,7 +72,7 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 	s, known := t.State.searching(), t.core.closer.Load()
 	r, after := &s.trials, max(e.After, minReaction)
 	closes := known != nil && time.Since(known.completed) < evidenceAge
-	again := fmt.Errorf("%w: %w", ErrRestart, e.Err)
+	again := fmt.Errorf("%w: %w", ErrNextTrial, e.Err)
 	if !t.Trial {
 		repeated := t.afterClose || t.slots[t.result.Accepted].Offset < s.closedTo
 		s.closedTo = t.requestedTo
@@ -86,8 +86,8 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 	if !r.completed.IsZero() && e.Tried && after <= maxReaction {
 		return e.refusal()
 	}
-	if r.extra == 0 { // further series may recur for days, and each trial costs a connection
-		again = fmt.Errorf("%w: %w", ErrNextTrial, e.Err)
+	if r.extra > 0 { // further series may recur for days, and each trial costs a connection
+		again = fmt.Errorf("%w: %w", ErrRestart, e.Err)
 	}
 	r.reaction = cmp.Or(r.reaction, after)
 	r.closes++
