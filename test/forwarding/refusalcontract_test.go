@@ -2,9 +2,13 @@ package forwarding
 
 import (
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
 
@@ -66,5 +70,43 @@ func TestContractOfRefusals(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// A message that a later one has overtaken is not at fault for an outage that begins afterwards.
+func TestWitnessBeforeAnOutageBlamesNoMessage(t *testing.T) {
+	const outage = packets.PubackUnspecifiedError
+	for name, codes := range map[string][]byte{
+		"after another code": {packets.PubackNotAuthorized, 0},
+		"at a flaky server":  {outage, outage, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			natstest.Bubble(t, func(t *testing.T) {
+				m := newModel(t, kindNamed("mqtt5"), rand.New(rand.NewPCG(1, 1)))
+				server := m.config.cluster.(*mqttCluster).server
+				batch := []*sent{{topic: orders, key: "key-1", size: 40}}
+				for range slices.Index(codes, 0) {
+					batch = append(batch, &sent{topic: orders, key: "key-1", size: 40})
+				}
+				server.Configure(func(config *mqtttest.Config) {
+					config.Judge = func(mqtttest.Message) mqtttest.Verdict {
+						v := mqtttest.Verdict{Code: outage}
+						if len(codes) > 0 {
+							v.Code, codes = codes[0], codes[1:]
+						}
+						return v
+					}
+				})
+				m.post(batch)
+				m.sleep(2 * blameWithin)
+				server.Configure(func(config *mqtttest.Config) { config.Judge = nil })
+				m.drain()
+				m.collect()
+				violations := m.history.check().violations
+				if len(violations) > 0 {
+					t.Error(violations)
+				}
+			})
+		})
 	}
 }

@@ -106,6 +106,7 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 		x = &experiment{offset: at, since: time.Now(), failedAt: time.Now()}
 		s.experiment, t.witnessed = x, false
 	}
+	t.dropEarlierWitnesses(x, e.Code)
 	previous := x.failedAt
 	x.refusal, x.failedAt, x.failedIn, x.due = e, time.Now(), attempt(t.core.ledger.attempts.Load()), false
 	t.core.refusingSince.CompareAndSwap(nil, new(x.failedAt))
@@ -126,6 +127,17 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 		return t.seek(x)
 	}
 	return t.repeat(x, f)
+}
+
+// dropEarlierWitnesses forgets the witnesses from before the first refusal with a code, which may have begun an outage.
+func (t *Transfer) dropEarlierWitnesses(x *experiment, code int) {
+	s, first := t.State.search, t.noteCode(code)
+	if s.cover.by < first {
+		s.cover = cover{}
+	}
+	if first == t.attempt {
+		x.phase, x.direct, x.unconfirmed, t.witnessed = seeking, false, false, false
+	}
 }
 
 // ordinaryQuota reports whether a request for a pause is taken at its word: at first, and while waiting helps other messages.
@@ -261,8 +273,12 @@ func (t *Transfer) retryAfter(x *experiment, pause time.Duration) error {
 // judgeFollower returns the error of a refused message behind the first, which is a rejection if nothing remains to be found out.
 func (t *Transfer) judgeFollower(slot *Slot) error {
 	e, ok := errors.AsType[*SuspectError](slot.Err)
+	if !ok {
+		return slot.Err
+	}
+	t.noteCode(e.Code)
 	switch {
-	case !ok || e.busy():
+	case e.busy():
 		return slot.Err
 	case t.certain(e):
 		return e.rejection()

@@ -200,6 +200,7 @@ func (t *Transfer) probeFailed(x *experiment, err error) error {
 	s, at, code := t.State.search, t.slots[t.ahead].Offset, codeUnknown
 	if e, ok := errors.AsType[*SuspectError](err); ok {
 		code = e.Code
+		t.noteCode(code)
 	}
 	x.exhausted = x.exhausted && s.failed[at].count > 0
 	t.countFailure(at, code)

@@ -52,6 +52,7 @@ type search struct {
 	storedTo int64 // offset after the last message that was stored ahead of an earlier one
 	cover    cover
 	failed   map[int64]failure // by offset
+	codes    map[int]attempt   // the first that has met each SuspectError.Code
 	itemized bool              // the receiver has given the messages of one request different outcomes
 	run
 }
@@ -114,7 +115,7 @@ func (t *Transfer) repeatRejection(m *message.Message) error {
 
 func (s *State) searching() *search {
 	if s.search == nil {
-		s.search = &search{failed: map[int64]failure{}}
+		s.search = &search{failed: map[int64]failure{}, codes: map[int]attempt{}}
 	}
 	return s.search
 }
@@ -126,6 +127,13 @@ func (s *State) endRun() {
 	} else {
 		s.search = nil
 	}
+}
+
+// noteCode records a refusal's code, and returns the attempt in which the source first met it.
+func (t *Transfer) noteCode(code int) attempt {
+	s := t.State.searching()
+	s.codes[code] = cmp.Or(s.codes[code], t.attempt)
+	return s.codes[code]
 }
 
 // countFailure adds a refusal of the message at an offset, and returns its refusals so far.
