@@ -13,6 +13,8 @@ const (
 	resumeWithin = 30 * time.Second
 	// blameWithin replaces it while the whole backlog waits behind suspects; see model.suspect.
 	blameWithin = 75 * time.Second
+	// distrustFor is how long after a transient failure with their response the suspects may take longer, for further attempts.
+	distrustFor = 5*time.Minute + blameWithin
 	// drainWithin ends a run that makes progress and never finishes.
 	drainWithin = 15 * time.Minute
 )
@@ -40,16 +42,21 @@ func (m *model) drain() {
 		if waiting != backlog {
 			backlog, progressed = waiting, time.Now()
 		}
-		suspects, limit := m.blockingSuspects(report), resumeWithin
-		if len(suspects) > 0 {
-			limit = blameWithin
+		if time.Since(began) > drainWithin {
+			m.t.Fatalf("the backlog is still %d, although the upstream has been reachable since %s", backlog, clock(began))
 		}
-		endless := time.Since(began) > drainWithin
-		if time.Since(progressed) <= limit && !endless {
+		if time.Since(progressed) <= resumeWithin {
+			continue
+		}
+		suspects := m.blockingSuspects(report)
+		if len(suspects) > 0 && time.Since(progressed) <= blameWithin {
 			continue
 		}
 		overdue := slices.ContainsFunc(suspects, func(p position) bool { return followed[p] || m.holdsValidMessage(p) })
-		if len(suspects) == 0 || overdue || endless {
+		if overdue && m.config.cluster.(refusingCluster).ambiguousWithin(distrustFor) {
+			continue
+		}
+		if len(suspects) == 0 || overdue {
 			m.logBacklog(report)
 			m.t.Fatalf("no progress at %s: the upstream has been reachable since %s, and the backlog has been %d since %s: %q",
 				clock(time.Now()), clock(began), backlog, clock(progressed), report.Problems)
@@ -87,8 +94,7 @@ func (m *model) suspectAt(p position) bool {
 	return possible
 }
 
-// blockingSuspects returns the messages that the status names as waiting, or nil if anything but suspects holds up
-// the backlog.
+// blockingSuspects returns the suspects that hold up the backlog, or nil if anything else does.
 func (m *model) blockingSuspects(report *status.Report) (suspects []position) {
 	unnamed := 0
 	for _, u := range report.Upstreams {
@@ -101,6 +107,11 @@ func (m *model) blockingSuspects(report *status.Report) (suspects []position) {
 			suspects = append(suspects, p)
 		}
 	}
+	for _, s := range m.history.sent {
+		if m.throttled(s) {
+			suspects = append(suspects, position{s.topic, s.queue, s.offset})
+		}
+	}
 	unexplained := 0
 	for _, l := range report.Lanes {
 		if l.Backlog > 0 && !slices.ContainsFunc(suspects, func(p position) bool { return p.topic == l.Topic }) {
@@ -111,6 +122,13 @@ func (m *model) blockingSuspects(report *status.Report) (suspects []position) {
 		return nil
 	}
 	return suspects
+}
+
+// throttled reports whether s is bad, and is being refused as if for a quota. The status does not name it at first.
+func (m *model) throttled(s *sent) bool {
+	return isBad(s.size) && slices.ContainsFunc(m.clusters, func(c cluster) bool {
+		return c.(refusingCluster).throttledWithin(resumeWithin, s.body())
+	})
 }
 
 // holdsValidMessage reports whether the queue has a valid message after p that no cluster has stored.

@@ -90,6 +90,7 @@ type model struct {
 
 	sendsOversized bool
 	sendsBad       bool
+	mayFilterGaps  bool      // an HTTP server may have rejected gap records as malformed, and those stay at the edge
 	names          int       // upstream names used so far
 	faultsEnd      time.Time // of the link
 }
@@ -229,10 +230,10 @@ func (m *model) collect() {
 		}
 	}
 	// An upstream can lose gap records too. If that is reported, the sidecar's own list counts.
-	if slices.ContainsFunc(h.unresolved, func(r upstream.Range) bool { return r.Source.Topic == streams.GapTopic }) {
+	if m.mayFilterGaps || slices.ContainsFunc(h.unresolved, func(r upstream.Range) bool { return r.Source.Topic == streams.GapTopic }) {
 		var local streams.Gaps
 		must(m.t, m.sidecar.control("GET /v1/gaps", nil, &local))
-		m.t.Logf("the upstream has lost gap records; adding the sidecar's %d", len(local.Gaps))
+		m.t.Logf("the upstream may lack gap records; adding the sidecar's %d", len(local.Gaps))
 		h.gaps = append(h.gaps, local.Gaps...)
 	}
 }

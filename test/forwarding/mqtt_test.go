@@ -75,11 +75,15 @@ func (c *mqttCluster) backUp(*rand.Rand) func() { panic("MQTT cannot show a loss
 func (c *mqttCluster) degrade(rng *rand.Rand) func() {
 	own := rand.New(rand.NewPCG(rng.Uint64(), 0))
 	oneIn, refusal := pick(rng, 1, 3, 30), mqtttest.Verdict{Code: packets.PubackQuotaExceeded, Close: c.version == "3.1.1" || rng.IntN(3) == 0}
+	if c.version == "3.1.1" {
+		refusal.Code = 0
+	}
 	closedAt := map[string]bool{}
 	c.server.Configure(func(config *mqtttest.Config) {
 		config.Judge = func(m mqtttest.Message) mqtttest.Verdict {
 			v := c.verdict(m)
 			if own.IntN(oneIn) == 0 && !closedAt[string(m.Payload)] {
+				c.noteTransient(int(refusal.Code))
 				v, closedAt[string(m.Payload)] = refusal, c.version == "3.1.1"
 			}
 			return v

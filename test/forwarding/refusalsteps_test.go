@@ -2,6 +2,7 @@ package forwarding
 
 import (
 	"math/rand/v2"
+	"net/http"
 	"time"
 )
 
@@ -29,11 +30,17 @@ func (m *model) startCluster(name, host string, rng *rand.Rand) cluster {
 	return c
 }
 
+// refuse has the server refuse one in so many requests.
+func (m *model) refuse(oneIn int, rng *rand.Rand) (repair func()) {
+	with := pick(rng, m.kind.refusals...)
+	m.t.Logf("\tone in %d, with %s", oneIn, with.name)
+	m.mayFilterGaps = m.mayFilterGaps || with.code == http.StatusBadRequest
+	return m.config.cluster.(refusingCluster).refuseAny(with, oneIn, rng)
+}
+
 // refuseAll refuses every request for a while. A long outage must cost few requests.
 func (m *model) refuseAll(rng *rand.Rand) {
-	server, with := m.config.cluster.(refusingCluster), pick(rng, m.kind.refusals...)
-	m.t.Logf("\twith %s", with.name)
-	repair := server.refuseAny(with, 1, rng)
+	repair := m.refuse(1, rng)
 	defer repair()
 	m.traffic(rng)
 	m.sleep(duration(rng))
@@ -44,7 +51,7 @@ func (m *model) refuseAll(rng *rand.Rand) {
 	m.sleep(time.Until(m.faultsEnd))
 	m.sleep(outageSettlesWithin)
 	const minutes = 2
-	requests := server.requestsDuring(minutes * time.Minute)
+	requests := m.config.cluster.(refusingCluster).requestsDuring(minutes * time.Minute)
 	m.t.Logf("\t%d requests in %d minutes", requests, minutes)
 	if requests > minutes*maxOutageRequests {
 		m.t.Errorf("the outage costs %d requests a minute, want at most %d", requests/minutes, maxOutageRequests)
@@ -53,9 +60,7 @@ func (m *model) refuseAll(rng *rand.Rand) {
 
 // refuseAtRandom refuses up to half of the requests for a while.
 func (m *model) refuseAtRandom(rng *rand.Rand) {
-	with, oneIn := pick(rng, m.kind.refusals...), pick(rng, 2, 2, 3, 10, 50)
-	m.t.Logf("\tone in %d, with %s", oneIn, with.name)
-	repair := m.config.cluster.(refusingCluster).refuseAny(with, oneIn, rng)
+	repair := m.refuse(pick(rng, 2, 2, 3, 10, 50), rng)
 	defer repair()
 	for range 3 {
 		m.traffic(rng)
