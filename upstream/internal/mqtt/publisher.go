@@ -7,11 +7,15 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // errOneByOne ends a batch after one message, whose outcome decides whether more may follow.
 var errOneByOne = fmt.Errorf("%w: its first message was sent alone", forward.ErrRestart)
+
+// headStart lets the messages that have waited for a new connection go before one that will close it again.
+const headStart = time.Millisecond
 
 // A request is the Publisher of a batch, and its only Request.
 type request struct {
@@ -98,6 +102,9 @@ func (r *request) publish(p *publication, slot int) error {
 
 // runTrial is publish for a trial. A close counts only if the server then accepts a connection, because a crash looks the same.
 func (r *request) runTrial(p *publication, slot int) error {
+	if r.t.Closes {
+		wake.Sleep(r.ctx, headStart)
+	}
 	if err := r.publishAlone(p, slot); err != nil {
 		return err
 	}
