@@ -28,7 +28,7 @@ type position struct {
 
 // drain waits for the end of all faults, and then demands progress until the backlog is empty. Like Report.Drained, it
 // counts the dead letters that are being replayed. A suspect that holds up no valid message may wait for ever, so drain
-// sends one more message of its topic. That must be enough.
+// sends one more message of its topic. That must be enough, unless the response is distrusted.
 func (m *model) drain() {
 	m.sleep(time.Until(m.faultsEnd))
 	began, progressed, backlog := time.Now(), time.Now(), int64(-1)
@@ -53,7 +53,7 @@ func (m *model) drain() {
 			continue
 		}
 		overdue := slices.ContainsFunc(suspects, func(p position) bool { return followed[p] || m.holdsValidMessage(p) })
-		if overdue && m.config.cluster.(refusingCluster).ambiguousWithin(distrustFor) {
+		if overdue && m.distrusted() {
 			continue
 		}
 		if len(suspects) == 0 || overdue {
@@ -64,7 +64,7 @@ func (m *model) drain() {
 		for _, p := range suspects {
 			m.t.Logf("\t%s %v has nothing behind it; sending #%d", clock(time.Now()), p, len(m.history.sent))
 			m.post([]*sent{{topic: p.topic, key: "key-0", size: 40}})
-			followed[p] = true
+			followed[p] = !m.distrusted()
 		}
 		progressed = time.Now()
 	}
@@ -122,6 +122,11 @@ func (m *model) blockingSuspects(report *status.Report) (suspects []position) {
 		return nil
 	}
 	return suspects
+}
+
+// distrusted reports whether the response to the suspects has recently been given to valid messages too.
+func (m *model) distrusted() bool {
+	return m.config.cluster.(refusingCluster).ambiguousWithin(distrustFor)
 }
 
 // throttled reports whether s is bad, and is being refused as if for a quota. The status does not name it at first.

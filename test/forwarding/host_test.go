@@ -24,6 +24,7 @@ type host struct {
 	name    string
 	network sockets.Network
 	loader  configs.Loader
+	log     io.Writer
 	dir     string // what the next start opens
 
 	*nodetest.Process
@@ -33,7 +34,7 @@ type host struct {
 }
 
 func newHost(t *testing.T, name string, network sockets.Network, loader configs.Loader) *host {
-	h := &host{t: t, name: name, network: network, loader: loader, dir: t.TempDir(), stop: func() {}}
+	h := &host{t: t, name: name, network: network, loader: loader, log: io.Discard, dir: t.TempDir(), stop: func() {}}
 	t.Cleanup(func() { h.stop() })
 	return h
 }
@@ -43,9 +44,9 @@ func (h *host) start() {
 	h.disk, err = faultfs.New(h.dir)
 	must(h.t, err)
 	h.disk.SetFree(500e9)
-	h.plug = &plug{Network: h.network, log: io.Discard}
+	h.plug = &plug{Network: h.network, log: h.log}
 	if *showLog {
-		h.plug.log = h.t.Output()
+		h.plug.log = io.MultiWriter(h.log, h.t.Output())
 	}
 	loader := h.loader
 	loader.Set = append([]string{"data=" + h.dir}, loader.Set...)

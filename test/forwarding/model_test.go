@@ -87,6 +87,7 @@ type model struct {
 	clusters []cluster // the two behind the link, then those used for failover
 	config   config    // in force
 	history  history
+	logged   rangeLog
 
 	sendsOversized bool
 	sendsBad       bool
@@ -141,6 +142,9 @@ func newModel(t *testing.T, k kind, rng *rand.Rand) *model {
 	}
 	t.Logf("latency %v, batches of %d, short retention: %t", m.link.latency, m.config.batchMessages, m.config.shortRetention)
 	m.sidecar = newSidecar(t, m.link)
+	if k.refusals != nil {
+		m.sidecar.log = &m.logged
+	}
 	m.sidecar.writeConfig(m.config)
 	m.sidecar.start()
 	return m
@@ -217,6 +221,7 @@ func (m *model) finish(rng *rand.Rand) {
 // collect adds the dead letters and the contents of all clusters to the history.
 func (m *model) collect() {
 	h := &m.history
+	m.logged.addTo(h)
 	must(m.t, m.sidecar.control("POST /v1/dlq/list", object{}, &h.letters))
 	for _, c := range m.clusters {
 		for _, r := range c.stored() {

@@ -110,3 +110,30 @@ func TestWitnessBeforeAnOutageBlamesNoMessage(t *testing.T) {
 		})
 	}
 }
+
+func TestBriefFailuresAfterADeadLetterBlameNoMessage(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		m := newModel(t, kindNamed("mqtt5"), rand.New(rand.NewPCG(1, 1)))
+		const flakySize = 100
+		failures := 0
+		m.config.cluster.(*mqttCluster).server.Configure(func(config *mqtttest.Config) {
+			config.Judge = func(got mqtttest.Message) mqtttest.Verdict {
+				if len(got.Payload) == flakySize && failures < 8 {
+					failures++
+				} else if !isBad(len(got.Payload)) {
+					return mqtttest.Verdict{}
+				}
+				return mqtttest.Verdict{Code: packets.PubackNotAuthorized}
+			}
+		})
+		for _, size := range []int{badSize, flakySize} {
+			m.post([]*sent{{topic: orders, key: "key-1", size: size}, {topic: orders, key: "key-1", size: 40}})
+			m.drain()
+		}
+		m.collect()
+		violations := m.history.check().violations
+		if len(violations) > 0 {
+			t.Error(violations)
+		}
+	})
+}

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// outageSettlesWithin is the time in which the sidecar tries each queue, and looks past its first message.
-	outageSettlesWithin = 3 * time.Minute
+	// outageSettlesWithin is the time in which the sidecar tries each queue in turn, and looks past its first message.
+	outageSettlesWithin = 8 * time.Minute
 	// maxOutageRequests bounds the requests in each later minute.
 	maxOutageRequests = 15
 )

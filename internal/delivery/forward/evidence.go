@@ -44,7 +44,9 @@ type deliveries struct {
 // A codeHistory says how experiments with one SuspectError.Code have ended.
 type codeHistory struct {
 	blamedAt time.Time // zero if a message has passed since
+	blames   int       // in a row, each within evidenceAge of the one before
 	passedAt time.Time // when a message that had failed got through
+	failedAt time.Time // the last failure of such a message
 	repeats  int       // to add to an experiment because of those
 }
 
@@ -64,7 +66,7 @@ func (e *evidence) delivered() (d deliveries) {
 
 func (e *evidence) history(code int) (h codeHistory) {
 	e.locked(func() { h = e.codes[code] })
-	if time.Since(h.passedAt) >= flakyAge {
+	if time.Since(h.failedAt) >= flakyAge {
 		h.repeats = 0
 	}
 	return h
@@ -73,14 +75,22 @@ func (e *evidence) history(code int) (h codeHistory) {
 func (e *evidence) recordBlame(code int) {
 	e.locked(func() {
 		h := e.codes[code]
+		if !h.precedent() {
+			h.blames = 0
+		}
+		h.blames++
 		h.blamedAt, h.repeats = time.Now(), h.repeats/2
 		e.codes[code] = h
 	})
 }
 
 func (e *evidence) recordPass(f failure) {
-	repeats := max(e.history(f.code).repeats, min(minFlakyRepeats+4*f.count, maxFlakyRepeats))
-	e.locked(func() { e.codes[f.code] = codeHistory{passedAt: time.Now(), repeats: repeats} })
+	h := e.history(f.code)
+	if f.at.After(h.failedAt) {
+		h.failedAt = f.at
+	}
+	repeats := max(h.repeats, min(minFlakyRepeats+4*f.count, maxFlakyRepeats))
+	e.locked(func() { e.codes[f.code] = codeHistory{passedAt: time.Now(), failedAt: h.failedAt, repeats: repeats} })
 }
 
 func (e *evidence) recordDelivery(by attempt) {
@@ -173,7 +183,7 @@ func (t *Transfer) exonerate(offset int64) {
 		t.core.throttled.Store(new(time.Now()))
 	}
 	if s.trials.offset == offset && s.trials.closes > 0 {
-		t.evidence().recordPass(failure{code: codeClosed, count: s.trials.closes})
+		t.evidence().recordPass(failure{code: codeClosed, count: s.trials.closes, at: time.Now()})
 	}
 	if f, ok := s.failed[offset]; ok {
 		t.evidence().recordPass(f)

@@ -48,12 +48,12 @@ type standard struct {
 	patience time.Duration // of the repeats
 	repeats  int
 	// After a precedent, nothing is waited for, and so many failures in all are enough: for a message among good ones, and for
-	// one that follows a rejected one.
+	// one in a run of rejected ones.
 	scattered, inRun int
 }
 
 var (
-	definiteStandard = standard{delay: time.Second, patience: 15 * time.Second, repeats: 6, scattered: 3, inRun: 1}
+	definiteStandard = standard{delay: time.Second, patience: 15 * time.Second, repeats: 12, scattered: 3, inRun: 1}
 	vagueStandard    = standard{delay: 5 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2}
 	quotaStandard    = standard{delay: 10 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2}
 )
@@ -69,9 +69,20 @@ const (
 	burstTime = 5 * time.Second
 	// contestedProbes must get through in place of one second witness.
 	contestedProbes = 3
+	// Few failures prove little at a server that has just become flaky. So they are enough only where bad messages are
+	// frequent: after commonBlames of them, or after minRun in a row. Until then it takes rareFailures.
+	commonBlames, minRun, rareFailures = 8, 2, 10
 	// slowRepeats are enough if they take twice the patience, as those of a large message or with long pauses do.
 	slowRepeats = 4
 )
+
+// afterPrecedent returns how often a message among good ones must fail in all.
+func (s standard) afterPrecedent(h codeHistory) int {
+	if h.blames < commonBlames {
+		return rareFailures + h.repeats
+	}
+	return s.scattered + h.repeats
+}
 
 func (e *SuspectError) standard() standard {
 	switch {
@@ -106,7 +117,7 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 		x = &experiment{offset: at, since: time.Now(), failedAt: time.Now()}
 		s.experiment, t.witnessed = x, false
 	}
-	t.dropEarlierWitnesses(x, e.Code)
+	t.noteCode(e.Code)
 	previous := x.failedAt
 	x.refusal, x.failedAt, x.failedIn, x.due = e, time.Now(), attempt(t.core.ledger.attempts.Load()), false
 	t.core.refusingSince.CompareAndSwap(nil, new(x.failedAt))
@@ -129,17 +140,6 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 	return t.repeat(x, f)
 }
 
-// dropEarlierWitnesses forgets the witnesses from before the first refusal with a code, which may have begun an outage.
-func (t *Transfer) dropEarlierWitnesses(x *experiment, code int) {
-	s, first := t.State.search, t.noteCode(code)
-	if s.cover.by < first {
-		s.cover = cover{}
-	}
-	if first == t.attempt {
-		x.phase, x.direct, x.unconfirmed, t.witnessed = seeking, false, false, false
-	}
-}
-
 // ordinaryQuota reports whether a request for a pause is taken at its word: at first, and while waiting helps other messages.
 func (t *Transfer) ordinaryQuota(x *experiment) bool {
 	if x.offset < t.State.search.to && t.several || t.evidence().history(x.refusal.Code).precedent() {
@@ -155,11 +155,19 @@ func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	if t.began.Sub(previous) > 2*(evidenceAge+RetryAfter(x.refusal)) { // an outage lies between the witnesses and now
 		x.phase, x.direct = seeking, false
 	}
+	// The first refusal with a code may have begun an outage, so earlier witnesses do not count for that code.
+	codeSince := s.codes[f.code]
+	t.witnessed = t.witnessed && codeSince < t.attempt
 	if t.witnessed {
 		s.cover = cover{max(s.storedTo, s.probedTo), x.failedIn, time.Now()}
 	}
+	if s.cover.by < codeSince && !t.hasDeadLetters() {
+		x.phase, x.direct = seeking, false
+		return
+	}
 	covered := x.offset < s.cover.to && time.Since(s.cover.at) < firstWitnessAge
-	x.direct = x.direct || t.witnessed || s.cover.includes(x.offset) && (s.rejected > 0 || s.cover.by >= f.first)
+	inRun := s.rejected >= minRun || s.rejected > 0 && time.Since(s.cover.at) < burstTime
+	x.direct = x.direct || t.witnessed || s.cover.includes(x.offset) && (inRun || s.cover.by >= f.first)
 	if x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()) {
 		x.phase, x.repeats, x.passedProbes = repeating, 0, 0
 		x.witnessedAt, x.cleanSince = time.Now(), previous.Add(-burstTime)
@@ -213,12 +221,12 @@ func (t *Transfer) hasSecondWitness(x *experiment, h codeHistory) bool {
 
 // nextRepeat reports whether the message must fail more often, and after what pause.
 func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause time.Duration, more bool) {
-	std, inRun := x.refusal.standard(), t.State.search.rejected > 0
+	std, rejected := x.refusal.standard(), t.State.search.rejected
 	switch {
-	case inRun && (h.precedent() || t.hasDeadLetters()):
+	case rejected >= minRun && h.precedent(), rejected > 0 && t.hasDeadLetters():
 		return 0, f.count < std.inRun+h.repeats
 	case h.precedent():
-		return 0, f.count < std.scattered+h.repeats
+		return 0, f.count < std.afterPrecedent(h)
 	}
 	missing, left := std.repeats+min(2*x.failures, maxProbeRepeats)+h.repeats-x.repeats, std.patience-time.Since(x.witnessedAt)
 	if left <= -std.patience && h.repeats == 0 {
@@ -284,7 +292,7 @@ func (t *Transfer) judgeFollower(slot *Slot) error {
 		return e.rejection()
 	}
 	f, h, c := t.countFailure(slot.Offset, e.Code), t.evidence().history(e.Code), t.State.search.cover
-	if h.precedent() && c.includes(slot.Offset) && c.by >= f.first && f.count >= e.standard().scattered+h.repeats {
+	if h.precedent() && c.includes(slot.Offset) && c.by >= f.first && f.count >= e.standard().afterPrecedent(h) {
 		return e.rejection()
 	}
 	return slot.Err

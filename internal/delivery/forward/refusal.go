@@ -61,7 +61,8 @@ type search struct {
 type failure struct {
 	code, count int
 	first       attempt
-	tried       bool // it is no candidate for a probe
+	at          time.Time // of the last one
+	tried       bool      // it is no candidate for a probe
 }
 
 // maxFailed bounds the messages whose refusals a source counts.
@@ -129,11 +130,10 @@ func (s *State) endRun() {
 	}
 }
 
-// noteCode records a refusal's code, and returns the attempt in which the source first met it.
-func (t *Transfer) noteCode(code int) attempt {
+// noteCode records the attempt in which the source has first met a code.
+func (t *Transfer) noteCode(code int) {
 	s := t.State.searching()
 	s.codes[code] = cmp.Or(s.codes[code], t.attempt)
-	return s.codes[code]
 }
 
 // countFailure adds a refusal of the message at an offset, and returns its refusals so far.
@@ -147,7 +147,7 @@ func (t *Transfer) countFailure(offset int64, code int) failure {
 		first := t.slots[t.result.Accepted].Offset
 		maps.DeleteFunc(s.failed, func(at int64, _ failure) bool { return at < first || at >= first+maxFailed/2 })
 	}
-	f.count, f.tried = f.count+1, true
+	f.count, f.at, f.tried = f.count+1, time.Now(), true
 	s.failed[offset] = f
 	return f
 }
