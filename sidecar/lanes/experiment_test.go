@@ -224,8 +224,8 @@ func TestEachTrackIsTheOthersWitness(t *testing.T) {
 			r.require(s, 80*time.Second, 200, 1)
 		})
 		withWebhook(t, streams.Policy{Order: order}, func(_ *testing.T, s *site, r *refuser) {
-			s.accept("t", "good", 100)
-			s.put("t", "bad", 1)
+			r.refuse(func(body []byte) bool { return bytes.HasSuffix(body, []byte("~100~")) })
+			s.put("t", "good", 101) // in one batch, so that the last one is part of the backlog
 			r.require(s, time.Minute, 100, 0)
 			s.put("t", "goodLive", 5)
 			r.require(s, time.Minute, 105, 1)
