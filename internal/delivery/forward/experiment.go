@@ -153,7 +153,7 @@ func (t *Transfer) ordinaryQuota(x *experiment) bool {
 func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	s := t.State.search
 	if t.began.Sub(previous) > 2*(evidenceAge+RetryAfter(x.refusal)) { // an outage lies between the witnesses and now
-		x.phase, x.direct = seeking, false
+		x.phase, x.direct, x.unconfirmed = seeking, false, false
 	}
 	// The first refusal with a code may have begun an outage, so earlier witnesses do not count for that code.
 	codeSince := s.codes[f.code]
