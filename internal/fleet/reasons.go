@@ -68,7 +68,7 @@ var reasons = []Problem{
 	{"route-disk-full", Failing, "Cannot forward: its disk is full", "Free disk space on the edge."},
 	{"dead-letters-full", Failing, "Cannot forward: too many dead letters", "Run 'sluice dlq replay --all --edge ID', or drop some."},
 	{"join-needed", Failing, "Cannot forward: it has to join again", "Let it in with 'sluice edge admit'."},
-	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check that its topics exist and are permitted. 'sluice status --edge ID' has the error."},
+	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check the upstream, and that its topics exist and are permitted. 'sluice status --edge ID' has the error."},
 	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status. 'sluice status --edge ID' has the error."},
 	{"message-waiting", Failing, "Cannot forward a queue: an upstream does not accept its first message", askEdge},
 	{codeHalted, Failing, "Cannot forward", askEdge},

@@ -67,7 +67,7 @@ func TestScatteredBadMessagesShareOneWait(t *testing.T) {
 			s.accept("t", "bad", bad)
 			s.accept("t", "good", 5)
 		}
-		awaitBacklog(s, style.aboutAMinute())
+		awaitBacklog(s, aboutAMinute)
 		r.require(s, 0, 30, 9)
 		if style.protocol == "single" {
 			want(t, "in order", slices.IsSorted(r.arrivals()), true)
@@ -231,6 +231,24 @@ func TestEachTrackIsTheOthersWitness(t *testing.T) {
 			r.require(s, time.Minute, 105, 1)
 		})
 	}
+}
+
+func TestManyWaitingMessagesDelayNeitherADrainNorANewMessage(t *testing.T) {
+	withWebhook(t, streams.Policy{}, func(t *testing.T, s *site, r *refuser) {
+		for s.queue = range int32(10) {
+			s.put("t", "bad", 1)
+		}
+		r.require(s, 5*time.Minute, 0, 0)
+		began := time.Now()
+		_, err := s.Drain(t.Context(), "core")
+		want(t, "the drain fails", err != nil, true)
+		within(t, "its duration", time.Since(began), 0, 5*time.Second)
+		s.put("t", "good", 1)
+		for began = time.Now(); len(r.arrivals()) == 0; {
+			pass(time.Second)
+		}
+		within(t, "the new message's wait", time.Since(began), 0, 45*time.Second)
+	})
 }
 
 func TestExperimentKeepsToRetryAfter(t *testing.T) {

@@ -133,10 +133,13 @@ func (s *scheduler) probeAtLocked(e *entry) time.Time {
 	if untried && !e.fallback && (o.queues < witnesses || len(o.topics) < witnesses && !o.topics[e.topic]) {
 		at = earlier(at, o.untriedAt)
 	}
+	if e.urged {
+		at = time.Time{}
+	}
 	return later(at, o.reservedUntil)
 }
 
-// nextProbeLocked gives the probe to the entry whose last failure is the oldest among those that are due.
+// nextProbeLocked gives the probe to the entry whose turn is the earliest among those that are due.
 func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration) {
 	o := s.outage
 	if o.probing {
@@ -151,7 +154,7 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 		for e := range q.entries {
 			if early := s.probeAtLocked(e).Sub(now); early > 0 {
 				wait = min(wait, early)
-			} else if best == nil || e.failedAt.Before(best.failedAt) {
+			} else if best == nil || e.turn().Before(best.turn()) {
 				best = e
 			}
 		}
@@ -168,6 +171,19 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 		t.limit.Messages = 1 // without a response it may end up at both upstreams
 	}
 	return t, 0
+}
+
+// turn orders the entries of an outage. The most likely to end it have a new experiment, or new messages behind a refused one
+// that had nothing left to try.
+func (e *entry) turn() time.Time {
+	const advantage, newExperiment = 10 * time.Minute, time.Minute
+	f, ok := e.client.(*forwarder)
+	switch {
+	case e.triedTo == 0 && time.Since(e.refusedSince) < newExperiment, ok && e.triedTo > 0 && f.queue.DispatchedMax() > e.triedTo:
+		return e.failedAt.Add(-advantage)
+	default:
+		return e.failedAt
+	}
 }
 
 func (s *scheduler) succeededLocked(e *entry) {
@@ -202,10 +218,14 @@ func (s *scheduler) followExperimentLocked(e *entry, r forward.Result) {
 	} else if o != nil && o.reservedFor == e {
 		o.reservedFor, o.reservedUntil = nil, time.Time{}
 	}
+	e.triedTo, e.urged, e.refusedSince = 0, false, time.Time{}
 	if r.Blocked == nil {
 		return
 	}
-	e.restUntil = time.Now().Add(r.Blocked.Pause)
+	if f, ok := e.client.(*forwarder); ok && r.Blocked.Exhausted {
+		e.triedTo = f.queue.DispatchedMax()
+	}
+	e.restUntil, e.refusedSince = time.Now().Add(r.Blocked.Pause), r.Blocked.Since
 	if r.Blocked.OthersPass {
 		e.retry = nil
 	}
@@ -298,6 +318,9 @@ func (s *scheduler) retryEverythingLocked() {
 		sender.Link.RetryNow()
 	}
 	sender.contact.due.Notify()
+	for e := range s.waitingLocked {
+		e.urged = e.triedTo > 0
+	}
 	s.retryNowLocked()
 }
 
@@ -317,12 +340,23 @@ func (s *scheduler) retryNowLocked() {
 
 // wakeAllLocked has all waiting clients reconsider their demand.
 func (s *scheduler) wakeAllLocked() {
-	for e := range s.resting {
+	for e := range s.waitingLocked {
 		e.client.wake()
+	}
+}
+
+// waitingLocked yields the entries that rest or are queued.
+func (s *scheduler) waitingLocked(yield func(*entry) bool) {
+	for e := range s.resting {
+		if !yield(e) {
+			return
+		}
 	}
 	for _, q := range [...]*fairQueue{&s.live, &s.backlog, &s.paced} {
 		for e := range q.entries {
-			e.client.wake()
+			if !yield(e) {
+				return
+			}
 		}
 	}
 }

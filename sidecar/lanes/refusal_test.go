@@ -126,13 +126,8 @@ func withEachRefuser(t *testing.T, test func(*testing.T, *site, *refuser, refusa
 	}
 }
 
-// aboutAMinute is how long bad messages may hold up others. Each 429 costs a pause on top.
-func (style refusalStyle) aboutAMinute() time.Duration {
-	if style.code == http.StatusTooManyRequests {
-		return 150 * time.Second
-	}
-	return 75 * time.Second
-}
+// aboutAMinute is how long bad messages may hold up others.
+const aboutAMinute = 80 * time.Second
 
 // awaitBacklog waits until the topic has no backlog, at most for limit.
 func awaitBacklog(s *site, limit time.Duration) {
@@ -160,7 +155,7 @@ func TestLongRunOfRefusalsHoldsUpLaterMessagesForAboutAMinute(t *testing.T) {
 		s.letters.Apply(deadletters.Settings{MaxMessages: 1000})
 		s.accept("t", "bad", expired)
 		s.put("t", "good", 40)
-		awaitBacklog(s, style.aboutAMinute())
+		awaitBacklog(s, aboutAMinute)
 		r.require(s, 0, 41, expired)
 		if _, copies, _ := r.counts(); style.code != 0 && copies != 41 {
 			t.Errorf("41 messages are stored as %d", copies)

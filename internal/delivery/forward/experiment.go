@@ -47,15 +47,16 @@ type standard struct {
 	delay    time.Duration // before the first probe, so that a passing failure changes no order
 	patience time.Duration // of the repeats
 	repeats  int
-	// After a precedent, nothing is waited for, and so many failures in all are enough: for a message among good ones, and for
+	// After a precedent, so many failures in all are enough: for a message among good ones, and for
 	// one in a run of rejected ones.
 	scattered, inRun int
+	spacing          time.Duration // between the former
 }
 
 var (
 	definiteStandard = standard{delay: time.Second, patience: 15 * time.Second, repeats: 12, scattered: 3, inRun: 1}
 	vagueStandard    = standard{delay: 5 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2}
-	quotaStandard    = standard{delay: 10 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2}
+	quotaStandard    = standard{delay: 10 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2, spacing: 150 * time.Millisecond}
 )
 
 const (
@@ -72,6 +73,8 @@ const (
 	// Few failures prove little at a server that has just become flaky. So they are enough only where bad messages are
 	// frequent: after commonBlames of them, or after minRun in a row. Until then it takes rareFailures.
 	commonBlames, minRun, rareFailures = 8, 2, 10
+	// So many failures precede the first probes at an Ordered receiver, and each later one.
+	firstHesitations, laterHesitations = 24, 6
 	// slowRepeats are enough if they take twice the patience, as those of a large message or with long pauses do.
 	slowRepeats = 4
 )
@@ -110,7 +113,11 @@ func (t *Transfer) noteWitness() {
 func (t *Transfer) judgeSuspect(e *SuspectError) error {
 	s, at := t.State.searching(), t.slots[t.result.Accepted].Offset
 	if !t.several && (t.certain(e) || at+1 == s.rejectedTo) { // in the latter case the caller had no space for it
-		return t.reject(e.rejection(), false)
+		rejection := e.rejection()
+		if e.Ordered && t.slots[t.result.Accepted].overtaken {
+			rejection.Reason += "; a later message was sent ahead of it to test the server"
+		}
+		return t.reject(rejection, false)
 	}
 	x := s.experiment
 	if x == nil || x.offset != at {
@@ -129,6 +136,9 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 	}
 	if t.several {
 		s.to = t.requestedTo
+		if t.needsNoPause(e) {
+			return errNextAttempt(e)
+		}
 		return e.Err
 	}
 	s.alone = true
@@ -181,7 +191,29 @@ func (t *Transfer) seek(x *experiment) error {
 	if early || time.Now().Before(x.notBefore) || !t.caps.Probes {
 		return t.waitForOthers(x)
 	}
+	if t.hesitates(x) {
+		err := t.waitForOthers(x)
+		t.result.Blocked.Pause = 0
+		return err
+	}
+	x.hesitations = 0
 	return t.askForProbe(x)
+}
+
+// hesitates reports whether the message gets another quick attempt before a probe may overtake it: at a receiver that would
+// then refuse it, and at one that has just been flaky.
+func (t *Transfer) hesitates(x *experiment) bool {
+	h := t.evidence().history(x.refusal.Code)
+	x.hesitations++
+	switch {
+	case x.refusal.scans(), x.exhausted && x.failures == 0: // in the latter case it has waited alone
+		return false
+	case !x.refusal.Ordered:
+		return x.hesitations < h.repeats && t.outageAge(x) < maxPause && !h.precedent()
+	case x.failures > 0, h.precedent(), x.refusal.PauseStated:
+		return x.hesitations < laterHesitations
+	}
+	return x.hesitations < firstHesitations+h.repeats
 }
 
 // repeat rejects a message that has a witness and has failed often enough, and otherwise arranges the next attempt.
@@ -226,7 +258,7 @@ func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause ti
 	case rejected >= minRun && h.precedent(), rejected > 0 && t.hasDeadLetters():
 		return 0, f.count < std.inRun+h.repeats
 	case h.precedent():
-		return 0, f.count < std.afterPrecedent(h)
+		return std.spacing, f.count < std.afterPrecedent(h)
 	}
 	missing, left := std.repeats+min(2*x.failures, maxProbeRepeats)+h.repeats-x.repeats, std.patience-time.Since(x.witnessedAt)
 	if left <= -std.patience && h.repeats == 0 {
@@ -272,11 +304,19 @@ func (t *Transfer) waitForOthers(x *experiment) error {
 // retryAfter returns the error of a message that is to be tried again although the receiver works.
 func (t *Transfer) retryAfter(x *experiment, pause time.Duration) error {
 	t.result.Blocked = x.blockage(pause)
-	if x.refusal.busy() || pause > 0 && !t.MayProbe {
+	if x.refusal.busy() && !t.needsNoPause(x.refusal) || pause > 0 && !t.MayProbe {
 		return x.refusal.Err
 	}
-	return fmt.Errorf("%w: %w", ErrNextTrial, x.refusal.Err)
+	return errNextAttempt(x.refusal)
 }
+
+// needsNoPause reports whether the sign of a quota is known to stand for a bad message, which must not slow all others down.
+func (t *Transfer) needsNoPause(e *SuspectError) bool {
+	return !e.PauseStated && t.evidence().history(e.Code).precedent()
+}
+
+// errNextAttempt has the text of a refusal, but not its request for a pause.
+func errNextAttempt(e *SuspectError) error { return fmt.Errorf("%w: %s", ErrNextTrial, e.Error()) }
 
 // judgeFollower returns the error of a refused message behind the first, which is a rejection if nothing remains to be found out.
 func (t *Transfer) judgeFollower(slot *Slot) error {

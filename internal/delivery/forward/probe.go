@@ -20,6 +20,7 @@ type sweep struct {
 	due          bool      // the next batch is a probe
 	notBefore    time.Time // of the next series
 	step         int       // see distance
+	hesitations  int       // failures of the first message since a probe became due
 	failures     int
 	failedBefore int  // failures when the experiment began to confirm
 	exhausted    bool // every other message has been tried
@@ -37,8 +38,16 @@ var (
 	wideReach = reach{near: 16, budget: 32}
 )
 
-// maxProbePause is the longest wait between the probes of an outage.
-const maxProbePause = 30 * time.Second
+// maxProbePause returns the longest wait between the probes of an outage.
+func (e *SuspectError) maxProbePause() time.Duration {
+	if e.Ordered && !e.scans() {
+		return 2 * time.Minute
+	}
+	return 30 * time.Second
+}
+
+// scans reports whether probes try each message once, in order. That passes only messages which the receiver has called invalid.
+func (e *SuspectError) scans() bool { return e.Ordered && e.Exact }
 
 // codeUnknown stands for the failure of a probe that is no SuspectError.
 const codeUnknown = -2
@@ -46,6 +55,9 @@ const codeUnknown = -2
 var errProbed = fmt.Errorf("%w: a later message tests the upstream", ErrNextTrial)
 
 func (t *Transfer) reach(x *experiment) (r reach, spent bool) {
+	if x.refusal.scans() {
+		return reach{near: math.MaxInt}, false
+	}
 	r = usualReach
 	if t.evidence().history(x.refusal.Code).precedent() {
 		r = wideReach
@@ -65,7 +77,12 @@ func (r reach) distance(step int) int64 {
 }
 
 // origin returns the offset from which a sweep counts. The neighbors of a stored message are the most likely to be good.
-func (s *search) origin() int64 { return max(s.experiment.offset+1, s.storedTo) }
+func (s *search) origin() int64 {
+	if s.experiment.refusal.scans() {
+		return max(s.experiment.offset+1, s.probedTo)
+	}
+	return max(s.experiment.offset+1, s.storedTo)
+}
 
 // renewCandidates lets the messages that have failed be probes again, because the receiver may have changed.
 func (s *search) renewCandidates() {
@@ -90,7 +107,7 @@ func (t *Transfer) askForProbe(x *experiment) error {
 	if x.refusal.PauseStated && !t.MayProbe {
 		return x.refusal.Err
 	}
-	return fmt.Errorf("%w: %s", errProbed, x.refusal.Error()) // without its request for a pause
+	return errNextAttempt(x.refusal)
 }
 
 // chooseProbe returns the index of the message to send, or 0 for none. The slots have their remembered outcomes.
@@ -118,7 +135,7 @@ func (t *Transfer) chooseWitness(ms []message.Message, slots []Slot) int {
 		return last
 	}
 	x.step++
-	if distance == 0 {
+	if distance == 0 && !x.refusal.scans() {
 		untried = slices.Concat(firstOfKey, untried)
 	}
 	for _, i := range untried {
@@ -127,6 +144,9 @@ func (t *Transfer) chooseWitness(ms []message.Message, slots []Slot) int {
 		}
 	}
 	x.step = 0
+	if x.refusal.scans() {
+		return 0
+	}
 	// The messages before the first witness may all be bad. But a single success must not condemn a long backlog.
 	if x.phase == confirming && slots[last].Offset < s.storedTo && (s.blamed || s.storedTo-x.offset <= shortRun) {
 		return 0
@@ -206,7 +226,7 @@ func (t *Transfer) probeFailed(x *experiment, err error) error {
 	t.countFailure(at, code)
 	t.evidence().recordFailedProbe()
 	x.failures, s.probedTo = x.failures+1, max(s.probedTo, at+1)
-	x.notBefore = time.Now().Add(min(t.outageAge(x)/2, maxProbePause))
+	x.notBefore = time.Now().Add(min(t.outageAge(x)/2, x.refusal.maxProbePause()))
 	if !isRefusal(err) {
 		return err
 	}

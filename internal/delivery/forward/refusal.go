@@ -30,6 +30,8 @@ type SuspectError struct {
 	// Exact means that the protocol defines the response as being about this message. It needs no experiment if the same
 	// settings have delivered a message of its topic.
 	Exact bool
+	// Ordered means that the receiver may refuse a message that a later one has overtaken, so that a probe is the last resort.
+	Ordered bool
 	// PauseStated means that Err is a *BusyError whose pause the server has named.
 	PauseStated bool
 }

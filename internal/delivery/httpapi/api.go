@@ -12,6 +12,9 @@ import (
 
 // An API is one kind of write request.
 type API struct {
+	// Ordered means that its servers may refuse a request that a later one has overtaken.
+	Ordered bool
+
 	recognizes  func(*Request) bool
 	acknowledge func(*Request) Acknowledgement
 	confirm     func(*Request, *Response) Report

@@ -7,6 +7,7 @@ import (
 
 // remoteWrite1 is Prometheus's remote write 1.0. Any 2xx confirms it, and a sender must ignore the body.
 var remoteWrite1 = &API{
+	Ordered:     true,
 	recognizes:  func(r *Request) bool { return isProtobuf(r.Header) && r.encoding() == "snappy" },
 	acknowledge: acknowledgeWithoutContent,
 	confirm:     func(*Request, *Response) Report { return Report{Outcome: Confirmed} },

@@ -10,6 +10,7 @@ import (
 // remoteWrite2 is Prometheus's remote write 2.0. Its receivers count in headers what they have written. A receiver
 // of 1.0 sends no counts, and responds with 400, or with 2xx because it reads the request as an empty one.
 var remoteWrite2 = &API{
+	Ordered: true,
 	recognizes: func(r *Request) bool {
 		return strings.Contains(contentType(r.Header), "io.prometheus.write.v2.request")
 	},

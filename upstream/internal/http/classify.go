@@ -14,6 +14,7 @@ const (
 	formatSettings = "url, format, content_encoding and headers"
 	accessSettings = "the credentials and url"
 	relaySettings  = "the credentials, url, and the path that the producer adds"
+	serverSettings = "the server's log and limits"
 	indexSettings  = "the index, its blocks and the user's rights"
 )
 
@@ -26,9 +27,12 @@ func classify(r *response, settings string) error {
 	case r.tooLarge():
 		return &forward.RejectedError{Reason: r.text}
 	}
+	if r.asksForPause() || r.status >= http.StatusInternalServerError {
+		settings = serverSettings
+	}
 	definite := r.status/100 == 4 && !r.asksForPause()
 	return &forward.SuspectError{
-		Err: withPause(r), Settings: settings, Code: r.status,
+		Err: withPause(r), Settings: settings, Code: r.status, Ordered: r.ordered,
 		Definite: definite, Exact: definite && r.invalidData, PauseStated: retryAfter(r.header, time.Now()) > 0,
 	}
 }

@@ -112,6 +112,7 @@ type response struct {
 
 	redirected     bool
 	cutOff         bool // its body is incomplete
+	ordered        bool // see httpapi.API
 	invalidData    bool // the protocol defines it as being about the messages
 	httpapi.Report      // of a 2xx response
 }
@@ -211,7 +212,7 @@ func (c *client) finish(call call, resp *reply, location *url.URL) *response {
 	if r.fromInput() { // it stores the requests of every API in the same way
 		r.Outcome, r.invalidData = httpapi.Confirmed, r.status == http.StatusBadRequest
 	} else if call.api != nil && !call.redirected {
-		r.invalidData = call.api.MeansInvalidData(r.status, r.header)
+		r.ordered, r.invalidData = call.api.Ordered, call.api.MeansInvalidData(r.status, r.header)
 	}
 	r.text = strings.TrimSpace(fmt.Sprintf("%s responds with %d %s", c.pool.address, r.status, http.StatusText(r.status)))
 	switch {

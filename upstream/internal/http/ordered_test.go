@@ -1,0 +1,40 @@
+package http
+
+import (
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+)
+
+// The server refuses samples that are older than its newest, as Prometheus does without a window for them.
+func TestProbesCostNoSamplesOfRemoteWrite(t *testing.T) {
+	for name, c := range map[string]struct{ expired, flakyPercent int }{
+		"a few expired": {expired: 5}, "many expired": {expired: 150}, "flaky": {flakyPercent: 50}, "very flaky": {flakyPercent: 80},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var mu sync.Mutex
+			rng, newest := rand.New(rand.NewPCG(1, 2)), c.expired
+			d := newServer(t, func(w http.ResponseWriter, r received) {
+				mu.Lock()
+				defer mu.Unlock()
+				switch sample, _ := strconv.Atoi(r.body); {
+				case rng.IntN(100) < c.flakyPercent:
+					w.WriteHeader(http.StatusInternalServerError)
+				case sample < newest:
+					http.Error(w, "out of order sample", http.StatusBadRequest)
+				default:
+					newest = sample
+				}
+			}).driver(Options{})
+			dead, waiting := deliver(t, d, asRemoteWrite(forwardtest.Spooled(0, c.expired+60)))
+			if len(dead) != c.expired || waiting > 0 {
+				t.Errorf("%s: %d wait, and these are dead letters: %v", name, waiting, dead)
+			}
+		})
+	}
+}
