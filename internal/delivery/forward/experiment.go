@@ -1,7 +1,6 @@
 package forward
 
 import (
-	"errors"
 	"fmt"
 	"time"
 )
@@ -41,61 +40,6 @@ const (
 	confirming
 	confirmed // there is nothing left to try
 )
-
-// A standard is how much an experiment demands.
-type standard struct {
-	delay    time.Duration // before the first probe, so that a passing failure changes no order
-	patience time.Duration // of the repeats
-	repeats  int
-	// After a precedent, so many failures in all are enough: for a message among good ones, and for
-	// one in a run of rejected ones.
-	scattered, inRun int
-	spacing          time.Duration // between the former
-}
-
-var (
-	definiteStandard = standard{delay: time.Second, patience: 15 * time.Second, repeats: 12, scattered: 3, inRun: 1}
-	vagueStandard    = standard{delay: 5 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2}
-	quotaStandard    = standard{delay: 10 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2, spacing: 150 * time.Millisecond}
-)
-
-const (
-	// maxPause is the longest wait between the attempts of an outage.
-	maxPause = 20 * time.Second
-	// maxProbeRepeats bounds the repeats that are added, two for each failed probe, because those hint at a flaky server.
-	maxProbeRepeats = 12
-	// firstWitnessAge is how long a stored message serves as the first witness for all that it has overtaken.
-	firstWitnessAge = 5 * time.Minute
-	// burstTime is how long a server may take to use up what it allows in a period.
-	burstTime = 5 * time.Second
-	// contestedProbes must get through in place of one second witness.
-	contestedProbes = 3
-	// Few failures prove little at a server that has just become flaky. So they are enough only where bad messages are
-	// frequent: after commonBlames of them, or after minRun in a row. Until then it takes rareFailures.
-	commonBlames, minRun, rareFailures = 8, 2, 10
-	// So many failures precede the first probes at an Ordered receiver, and each later one.
-	firstHesitations, laterHesitations = 24, 6
-	// slowRepeats are enough if they take twice the patience, as those of a large message or with long pauses do.
-	slowRepeats = 4
-)
-
-// afterPrecedent returns how often a message among good ones must fail in all.
-func (s standard) afterPrecedent(h codeHistory) int {
-	if h.blames < commonBlames {
-		return rareFailures + h.repeats
-	}
-	return s.scattered + h.repeats
-}
-
-func (e *SuspectError) standard() standard {
-	switch {
-	case e.busy():
-		return quotaStandard
-	case e.Definite:
-		return definiteStandard
-	}
-	return vagueStandard
-}
 
 // noteWitness finds out, before a batch is sent, whether another message has been stored since its first one last failed.
 // Under a quota, other sources may merely have been quicker.
@@ -317,36 +261,3 @@ func (t *Transfer) needsNoPause(e *SuspectError) bool {
 
 // errNextAttempt has the text of a refusal, but not its request for a pause.
 func errNextAttempt(e *SuspectError) error { return fmt.Errorf("%w: %s", ErrNextTrial, e.Error()) }
-
-// judgeFollower returns the error of a refused message behind the first, which is a rejection if nothing remains to be found out.
-func (t *Transfer) judgeFollower(slot *Slot) error {
-	e, ok := errors.AsType[*SuspectError](slot.Err)
-	if !ok {
-		return slot.Err
-	}
-	t.noteCode(e.Code)
-	switch {
-	case e.busy():
-		return slot.Err
-	case t.certain(e):
-		return e.rejection()
-	}
-	f, h, c := t.countFailure(slot.Offset, e.Code), t.evidence().history(e.Code), t.State.search.cover
-	if h.precedent() && c.includes(slot.Offset) && c.by >= f.first && f.count >= e.standard().afterPrecedent(h) {
-		return e.rejection()
-	}
-	return slot.Err
-}
-
-// sharedRepeat returns how many slots a repeat of the first may include. A receiver that responds to each message by itself
-// gets all that it has refused among stored ones, so that they do not take their round trips one after the other.
-func (t *Transfer) sharedRepeat(slots []Slot) int {
-	s, n := t.State.search, 1
-	if s == nil || !s.itemized || s.experiment == nil || t.KeepKeyOrder || !t.evidence().history(s.experiment.refusal.Code).precedent() {
-		return n
-	}
-	for n < len(slots) && s.cover.includes(slots[n].Offset) && (slots[n].Remembered || s.failed[slots[n].Offset].count > 0) {
-		n++
-	}
-	return n
-}

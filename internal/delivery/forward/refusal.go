@@ -25,7 +25,7 @@ type SuspectError struct {
 	Settings string // what to check if all messages fail
 	// Code is the protocol's number for the response. What is learned about one code says nothing about another.
 	Code int
-	// Definite means that the server finds fault with the request, and not with itself, so few repeats are worthwhile.
+	// Definite means that the server finds fault with the request, and not with itself, so a long wait is not worthwhile.
 	Definite bool
 	// Exact means that the protocol defines the response as being about this message. It needs no experiment if the same
 	// settings have delivered a message of its topic.
