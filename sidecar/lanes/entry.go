@@ -29,9 +29,9 @@ type entry struct {
 	retry                *retryState // its own consecutive failures; nil if there are none
 	pauses               *retryState // requests for a pause since its own last acknowledgement
 	failedAt             time.Time   // end of its last batch, if that had an error and stored nothing
-	refusedSince         time.Time   // see forward.Blockage
+	longRefused          bool        // its first message has found no witness for a minute
 	triedTo              int64       // end of its queue when a refused message had nothing left to try, or 0
-	urged                bool        // an operator wants that message tried now
+	urged                bool        // it need not wait for the back-off of an outage: it is in trials, or an operator asks
 	restUntil            time.Time   // see forward.Blockage.Pause
 	compression          float64     // factor by which its last batch has shrunk; 0 if unknown
 	largeBytes           int64       // of the message that it has last held back; see cutMessage

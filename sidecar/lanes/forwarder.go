@@ -71,7 +71,8 @@ type activity struct {
 	paused    bool        // by an operator's action
 	liveNext  bool        // a permit for live data is meant for the live track
 	restarts  uint8       // consecutive results with forward.ErrRestart
-	sentVia   *entry      // that got the last batch
+	sentVia   *entry      // that got the last batch, if the route has several upstreams
+	stayUntil time.Time   // the next batch belongs to an experiment there
 
 	// After a rejection, the messages in flight behind it are wasted. So their number is limited to
 	// the messages that were settled since the rejection before.
@@ -219,6 +220,10 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 		return again, nil
 	}
 	d.overtakes, d.interrupted = f.liveNext, f.interrupted.Swap(false)
+	if left := time.Until(f.stayUntil); left > 0 && f.sentVia != nil {
+		rest, _ := f.sentVia.enqueue(d, false)
+		return min(again, wait, rest, left), nil
+	}
 	return min(again, wait, f.entries.enqueue(d)), nil
 }
 
@@ -279,7 +284,7 @@ func (f *forwarder) followLocked(r *route) {
 		f.fault = nil
 	case f.route == nil || r.topic != f.route.topic || !slices.Equal(r.schedulers, f.route.schedulers):
 		f.entries.withdraw()
-		f.entries = newEntries(r, f)
+		f.entries, f.sentVia = newEntries(r, f), nil
 		f.via.Store(&f.entries[0])
 	}
 	if f.route = r; r == nil && f.idleLocked() {

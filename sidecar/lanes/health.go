@@ -154,7 +154,7 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 		for e := range q.entries {
 			if early := s.probeAtLocked(e).Sub(now); early > 0 {
 				wait = min(wait, early)
-			} else if best == nil || e.turn().Before(best.turn()) {
+			} else if best == nil || o.turn(e).Before(o.turn(best)) {
 				best = e
 			}
 		}
@@ -173,17 +173,18 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 	return t, 0
 }
 
-// turn orders the entries of an outage. The most likely to end it have a new experiment, or new messages behind a refused one
-// that had nothing left to try.
-func (e *entry) turn() time.Time {
-	const advantage, newExperiment = 10 * time.Minute, time.Minute
-	f, ok := e.client.(*forwarder)
-	switch {
-	case e.triedTo == 0 && time.Since(e.refusedSince) < newExperiment, ok && e.triedTo > 0 && f.queue.DispatchedMax() > e.triedTo:
-		return e.failedAt.Add(-advantage)
-	default:
-		return e.failedAt
+// turn orders the entries of an outage. The most likely to end it have new messages behind a refused one that had nothing left
+// to try. While it is new, so are all whose first message has not been refused for long.
+func (o *outage) turn(e *entry) time.Time {
+	const advantage, recently = 10 * time.Minute, 2 * time.Minute
+	promising := !e.longRefused && time.Since(o.since) < recently
+	if f, ok := e.client.(*forwarder); ok && e.triedTo > 0 {
+		promising = f.queue.DispatchedMax() > e.triedTo
 	}
+	if promising {
+		return e.failedAt.Add(-advantage)
+	}
+	return e.failedAt
 }
 
 func (s *scheduler) succeededLocked(e *entry) {
@@ -212,20 +213,20 @@ func (s *scheduler) followExperimentLocked(e *entry, r forward.Result) {
 	if r.Probed != nil && r.Probed.Stored {
 		s.succeededLocked(e)
 	}
-	inTrials := r.Blocked == nil && errors.Is(r.Err, forward.ErrNextTrial)
-	if o := s.outage; o != nil && (r.Lookahead != nil || inTrials) {
+	if o := s.outage; o != nil && r.Lookahead != nil {
 		o.reservedFor, o.reservedUntil = e, later(time.Now(), s.quietUntil).Add(reservation)
 	} else if o != nil && o.reservedFor == e {
 		o.reservedFor, o.reservedUntil = nil, time.Time{}
 	}
-	e.triedTo, e.urged, e.refusedSince = 0, false, time.Time{}
+	e.triedTo, e.urged = 0, r.Blocked == nil && errors.Is(r.Err, forward.ErrNextTrial)
+	e.longRefused = r.Blocked != nil && !r.Blocked.OthersPass && time.Since(r.Blocked.Since) > time.Minute
 	if r.Blocked == nil {
 		return
 	}
 	if f, ok := e.client.(*forwarder); ok && r.Blocked.Exhausted {
 		e.triedTo = f.queue.DispatchedMax()
 	}
-	e.restUntil, e.refusedSince = time.Now().Add(r.Blocked.Pause), r.Blocked.Since
+	e.restUntil = time.Now().Add(r.Blocked.Pause)
 	if r.Blocked.OthersPass {
 		e.retry = nil
 	}
@@ -242,8 +243,8 @@ func (s *scheduler) failedLocked(t *transmission, err error, blocked *forward.Bl
 		}
 	}
 	backOff := func(r *retryState) time.Duration {
-		if blocked != nil {
-			return blocked.Pause + u.Backoff.Delay(0)
+		if blocked != nil { // a message that has waited long must not slow the other queues in a new outage
+			return min(blocked.Pause, now.Sub(r.since)/2) + u.Backoff.Delay(0)
 		}
 		return u.Backoff.Delay(r.failures - 1)
 	}
@@ -319,7 +320,7 @@ func (s *scheduler) retryEverythingLocked() {
 	}
 	sender.contact.due.Notify()
 	for e := range s.waitingLocked {
-		e.urged = e.triedTo > 0
+		e.urged = e.urged || e.triedTo > 0
 	}
 	s.retryNowLocked()
 }

@@ -91,6 +91,9 @@ func (s *scheduler) paceLocked(t *transmission, r forward.Result) {
 	}
 	if pause > 0 && t.ctx.Err() == nil && t.reroutes == s.reroutes {
 		s.slowLocked(t, accepted, pause)
+		if r.Blocked != nil { // a message that fails however long it waits says nothing about the rate
+			s.pace = pace{}
+		}
 	}
 	if busy, ok := errors.AsType[*forward.BusyError](r.Err); ok && busy.Fault {
 		s.pace.quota = false

@@ -17,6 +17,9 @@ import (
 // freeRestarts is how often in a row a batch is sent again without a pause after forward.ErrRestart.
 const freeRestarts = 3
 
+// maxStay is how long the next step of an experiment waits for its upstream, before any of the route may have the queue.
+const maxStay = 5 * time.Second
+
 // unrecorded is a loss that must be in a gap record before its track may advance to an offset.
 type unrecorded struct {
 	gap   streams.Gap
@@ -38,7 +41,11 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 			f.fault, f.restarts = nil, 0
 		}
 		t.cutShort, f.probes[t.track] = err != nil || r.Err != nil, r.Probe && err == nil
-		f.lookahead[t.track] = r.Lookahead
+		f.lookahead[t.track], f.stayUntil = r.Lookahead, time.Time{}
+		if errors.Is(r.Err, forward.ErrNextTrial) {
+			f.entries.withdraw()
+			f.stayUntil = time.Now().Add(r.RetryAfter + maxStay)
+		}
 		f.noteProbed(t, r.Probed)
 		f.trackBlockerLocked(t, r)
 	} else if void {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -301,6 +302,9 @@ func (t *transmission) complete(r forward.Result) {
 		case r.Err != nil && !errors.Is(r.Err, forward.ErrRestart) && t.ctx.Err() == nil && t.reroutes == s.reroutes:
 			remedies = s.failedLocked(t, r.Err, r.Blocked)
 			s.cut.failed(t)
+		}
+		if r.Blocked != nil { // the server has closed the connection, and not the link
+			s.cut = slices.DeleteFunc(s.cut, t.carries)
 		}
 		t.since, t.extension = time.Now(), 0
 		t.leaveWindowLocked()

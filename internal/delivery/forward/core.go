@@ -27,7 +27,7 @@ type Core struct {
 	replays  atomic.Uint64          // counts acknowledgements of dead letters
 
 	refusingSince atomic.Pointer[time.Time] // the receiver has refused every request since then; nil if not the last one
-	throttled     atomic.Pointer[time.Time] // when a message last got through after a request for a pause
+	throttled     atomic.Pointer[time.Time] // see throttledWithin
 
 	questions Questions
 	audit     auditSignals

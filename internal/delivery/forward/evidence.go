@@ -179,7 +179,7 @@ func (t *Transfer) recordStored(r *request, accepted int) {
 // exonerate records that a stored message was not the cause of its refusals, if it had any.
 func (t *Transfer) exonerate(offset int64) {
 	s := t.State.search
-	if x := s.experiment; x != nil && x.offset == offset && x.refusal.busy() {
+	if offset+1 == s.delayed.to {
 		t.core.throttled.Store(new(time.Now()))
 	}
 	if s.trials.offset == offset && s.trials.closes > 0 {

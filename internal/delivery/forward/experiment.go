@@ -26,9 +26,10 @@ type experiment struct {
 	witnessedAt  time.Time // start of the repeats
 	cleanSince   time.Time // a moment before the witness; see contested
 	repeats      int
-	passedProbes int  // since the repeats began
-	unconfirmed  bool // an earlier series of repeats has found no second witness
-	direct       bool // a witness has got through after the first failure
+	codes        map[int]int // of those, by SuspectError.Code
+	passedProbes int         // since the repeats began
+	unconfirmed  bool        // an earlier series of repeats has found no second witness
+	direct       bool        // a witness has got through after the first failure
 	sweep
 }
 
@@ -42,14 +43,15 @@ const (
 )
 
 // noteWitness finds out, before a batch is sent, whether another message has been stored since its first one last failed.
-// Under a quota, other sources may merely have been quicker.
+// Under a quota that has let others wait too, those may merely have been quicker.
 func (t *Transfer) noteWitness() {
 	s := t.State.search
 	if s == nil || s.experiment == nil {
 		return
 	}
 	x := s.experiment
-	t.witnessed = s.cover.by > x.failedIn || !x.refusal.busy() && t.evidence().delivered().last > x.failedIn
+	competes := x.refusal.busy() && t.core.throttledWithin(evidenceAge+2*RetryAfter(x.refusal))
+	t.witnessed = s.cover.by > x.failedIn || !competes && t.evidence().delivered().last > x.failedIn
 	t.Probe = t.Probe || x.due && !t.MayProbe && !t.Continues
 }
 
@@ -65,7 +67,7 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 	}
 	x := s.experiment
 	if x == nil || x.offset != at {
-		x = &experiment{offset: at, since: time.Now(), failedAt: time.Now()}
+		x = &experiment{offset: at, since: time.Now(), failedAt: time.Now(), codes: map[int]int{}}
 		s.experiment, t.witnessed = x, false
 	}
 	t.noteCode(e.Code)
@@ -88,19 +90,11 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 	s.alone = true
 	f := t.countFailure(at, e.Code)
 	t.weighWitness(x, f, previous)
+	x.codes[e.Code]++
 	if x.phase == seeking {
 		return t.seek(x)
 	}
 	return t.repeat(x, f)
-}
-
-// ordinaryQuota reports whether a request for a pause is taken at its word: at first, and while waiting helps other messages.
-func (t *Transfer) ordinaryQuota(x *experiment) bool {
-	if x.offset < t.State.search.to && t.several || t.evidence().history(x.refusal.Code).precedent() {
-		return false
-	}
-	helped := t.core.throttled.Load()
-	return time.Since(x.since) < quotaStandard.delay || helped != nil && time.Since(*helped) < maxPause+2*RetryAfter(x.refusal)
 }
 
 // weighWitness moves the experiment on if a message has got through since the previous failure.
@@ -124,6 +118,7 @@ func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	x.direct = x.direct || t.witnessed || s.cover.includes(x.offset) && (inRun || s.cover.by >= f.first)
 	if x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()) {
 		x.phase, x.repeats, x.passedProbes = repeating, 0, 0
+		clear(x.codes)
 		x.witnessedAt, x.cleanSince = time.Now(), previous.Add(-burstTime)
 	}
 	x.repeats++
@@ -167,7 +162,7 @@ func (t *Transfer) repeat(x *experiment, f failure) error {
 		return t.retryAfter(x, pause)
 	}
 	if t.hasSecondWitness(x, h) {
-		if !t.hasDeadLetters() {
+		if !t.hasDeadLetters() && x.mostly(f.code) {
 			t.evidence().recordBlame(f.code)
 		}
 		return t.reject(x.refusal.rejection(), true)
@@ -178,6 +173,9 @@ func (t *Transfer) repeat(x *experiment, f failure) error {
 	}
 	return t.askForProbe(x)
 }
+
+// mostly reports whether nearly all repeats have got a code. Any other may come from trouble that all messages meet.
+func (x *experiment) mostly(code int) bool { return 4*x.codes[code] >= 3*x.repeats }
 
 // contested reports whether other messages have failed in the same way and then got through since about the first witness. The
 // server may then serve a few messages now and again, for which the sources compete.
@@ -199,10 +197,10 @@ func (t *Transfer) hasSecondWitness(x *experiment, h codeHistory) bool {
 func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause time.Duration, more bool) {
 	std, rejected := x.refusal.standard(), t.State.search.rejected
 	switch {
-	case rejected >= minRun && h.precedent(), rejected > 0 && t.hasDeadLetters():
+	case rejected >= minRun && h.precedent() && h.blames >= minRun, rejected > 0 && t.hasDeadLetters():
 		return 0, f.count < std.inRun+h.repeats
 	case h.precedent():
-		return std.spacing, f.count < std.afterPrecedent(h)
+		return std.spacing, f.count < std.afterPrecedent(h, time.Since(x.since))
 	}
 	missing, left := std.repeats+min(2*x.failures, maxProbeRepeats)+h.repeats-x.repeats, std.patience-time.Since(x.witnessedAt)
 	if left <= -std.patience && h.repeats == 0 {
@@ -252,11 +250,6 @@ func (t *Transfer) retryAfter(x *experiment, pause time.Duration) error {
 		return x.refusal.Err
 	}
 	return errNextAttempt(x.refusal)
-}
-
-// needsNoPause reports whether the sign of a quota is known to stand for a bad message, which must not slow all others down.
-func (t *Transfer) needsNoPause(e *SuspectError) bool {
-	return !e.PauseStated && t.evidence().history(e.Code).precedent()
 }
 
 // errNextAttempt has the text of a refusal, but not its request for a pause.

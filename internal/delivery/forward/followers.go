@@ -18,7 +18,7 @@ func (t *Transfer) judgeFollower(slot *Slot) error {
 		return e.rejection()
 	}
 	f, h, c := t.countFailure(slot.Offset, e.Code), t.evidence().history(e.Code), t.State.search.cover
-	if h.precedent() && c.includes(slot.Offset) && c.by >= f.first && f.count >= e.standard().afterPrecedent(h) {
+	if h.precedent() && c.includes(slot.Offset) && c.by >= f.first && f.count >= e.standard().afterPrecedent(h, 0) {
 		return e.rejection()
 	}
 	return slot.Err

@@ -53,6 +53,7 @@ type search struct {
 	closedTo int64 // the messages before it were in flight when the peer closed the connection
 	storedTo int64 // offset after the last message that was stored ahead of an earlier one
 	cover    cover
+	delayed  delayed
 	failed   map[int64]failure // by offset
 	codes    map[int]attempt   // the first that has met each SuspectError.Code
 	itemized bool              // the receiver has given the messages of one request different outcomes
@@ -125,7 +126,7 @@ func (s *State) searching() *search {
 
 // endRun follows an accepted message.
 func (s *State) endRun() {
-	if r := s.search; r != nil && s.Acked < max(r.to, r.closedTo, r.storedTo) {
+	if r := s.search; r != nil && s.Acked < max(r.to, r.closedTo, r.storedTo, r.delayed.to) {
 		r.run, r.cover.to = run{}, min(r.cover.to, r.storedTo)
 	} else {
 		s.search = nil
@@ -205,6 +206,7 @@ func (t *Transfer) reject(err error, blamed bool) error {
 		s.allBefore = t.core.rejected.Load()
 	}
 	delete(s.failed, at)
+	s.delayed = delayed{}
 	s.rejected, s.rejectedTo, s.blamed = s.rejected+1, at+1, blamed || s.blamed && t.slots[t.result.Accepted].Remembered
 	s.to, s.closedTo, s.trials, s.experiment, t.State.retrying = 0, 0, trials{}, nil, false
 	t.result.Remembered = t.MaySetAside && t.caps.Probes && !s.alone

@@ -33,15 +33,17 @@ const (
 	// Few failures prove little at a server that has just become flaky. So they are enough only where bad messages are
 	// frequent: after commonBlames of them, or after minRun in a row. Until then it takes rareFailures.
 	commonBlames, minRun, rareFailures = 8, 2, 10
+	// costlyRepeats is the time that a message among good ones may always take for those.
+	costlyRepeats = 2 * time.Second
 	// So many failures precede the first probes at an Ordered receiver, and each later one.
 	firstHesitations, laterHesitations = 24, 6
 	// slowRepeats are enough if they take twice the patience, as those of a large message or with long pauses do.
 	slowRepeats = 4
 )
 
-// afterPrecedent returns how often a message among good ones must fail in all.
-func (s standard) afterPrecedent(h codeHistory) int {
-	if h.blames < commonBlames {
+// afterPrecedent returns how often a message among good ones must fail in all, if its failures have taken some time.
+func (s standard) afterPrecedent(h codeHistory, took time.Duration) int {
+	if h.blames < commonBlames || took < costlyRepeats {
 		return rareFailures + h.repeats
 	}
 	return s.scattered + h.repeats

@@ -84,6 +84,9 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 		return again
 	}
 	if !r.completed.IsZero() && e.Tried && after <= maxReaction {
+		if closes {
+			t.core.closer.Store(&trials{size: known.size, reaction: known.reaction, completed: time.Now()})
+		}
 		return e.refusal()
 	}
 	if r.extra > 0 { // further series may recur for days, and each trial costs a connection
