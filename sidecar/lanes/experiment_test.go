@@ -251,6 +251,23 @@ func TestManyWaitingMessagesDelayNeitherADrainNorANewMessage(t *testing.T) {
 	})
 }
 
+func TestWitnessBetweenTwoOutagesBlamesNothing(t *testing.T) {
+	withWebhook(t, streams.Policy{}, func(_ *testing.T, s *site, r *refuser) {
+		r.refuse(everything)
+		s.put("t", "goodLater", 1)
+		s.put("other", "good", 1)
+		r.require(s, 2*time.Minute, 0, 0)
+		r.refuse(func(body []byte) bool { return bytes.Contains(body, []byte("goodLater")) }) // as if it had missed its turn
+		s.queue = 1
+		s.put("t", "good", 1)
+		pass(3 * time.Second)
+		r.refuse(everything)
+		r.require(s, 5*time.Minute, 1, 0)
+		r.refuse(nil)
+		s.drained()
+	})
+}
+
 func TestExperimentKeepsToRetryAfter(t *testing.T) {
 	withWebhook(t, streams.Policy{}, func(t *testing.T, s *site, r *refuser) {
 		var notBefore time.Time

@@ -177,7 +177,8 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 // to try. While it is new, so are all whose first message has not been refused for long.
 func (o *outage) turn(e *entry) time.Time {
 	const advantage, recently = 10 * time.Minute, 2 * time.Minute
-	promising := !e.longRefused && time.Since(o.since) < recently
+	refusedAgain := e.longRefused && e.failedAt.After(o.since)
+	promising := !refusedAgain && time.Since(o.since) < recently
 	if f, ok := e.client.(*forwarder); ok && e.triedTo > 0 {
 		promising = f.queue.DispatchedMax() > e.triedTo
 	}

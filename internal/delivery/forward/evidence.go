@@ -126,6 +126,15 @@ func (t *Transfer) proof() proof {
 
 func (t *Transfer) evidence() *evidence { return t.core.ledger.evidence(t.proof()) }
 
+// ofAllTopics has only the messages that have failed and then got through. A verdict without a second witness needs there to be
+// none, because the first may have passed between two outages.
+func (t *Transfer) ofAllTopics() *evidence { return t.core.ledger.evidence(proof{}) }
+
+func (t *Transfer) recordPass(f failure) {
+	t.evidence().recordPass(f)
+	t.ofAllTopics().recordPass(f)
+}
+
 // prove records that the receiver has stored a message in an attempt, which is zero if unknown.
 func (t *Transfer) prove(by attempt) {
 	if t.core.settings != "" {
@@ -183,10 +192,10 @@ func (t *Transfer) exonerate(offset int64) {
 		t.core.throttled.Store(new(time.Now()))
 	}
 	if s.trials.offset == offset && s.trials.closes > 0 {
-		t.evidence().recordPass(failure{code: codeClosed, count: s.trials.closes, at: time.Now()})
+		t.recordPass(failure{code: codeClosed, count: s.trials.closes, at: time.Now()})
 	}
 	if f, ok := s.failed[offset]; ok {
-		t.evidence().recordPass(f)
+		t.recordPass(f)
 		delete(s.failed, offset)
 		if t.Probe {
 			s.renewCandidates()

@@ -119,6 +119,9 @@ func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	if x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()) {
 		x.phase, x.repeats, x.passedProbes = repeating, 0, 0
 		clear(x.codes)
+		if covered && s.cover.at.Before(previous) {
+			previous = s.cover.at
+		}
 		x.witnessedAt, x.cleanSince = time.Now(), previous.Add(-burstTime)
 	}
 	x.repeats++
@@ -190,7 +193,7 @@ func (t *Transfer) hasSecondWitness(x *experiment, h codeHistory) bool {
 	case x.contested(h):
 		return x.passedProbes >= contestedProbes
 	}
-	return t.witnessed || x.unconfirmed && h.passedAt.Before(x.since)
+	return t.witnessed || x.unconfirmed && t.ofAllTopics().history(x.refusal.Code).passedAt.Before(x.since)
 }
 
 // nextRepeat reports whether the message must fail more often, and after what pause.
@@ -212,7 +215,7 @@ func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause ti
 // endSweep follows the last of a series of probes, none of which has got through.
 func (t *Transfer) endSweep(x *experiment) error {
 	if x.phase == confirming {
-		if x.failures == x.failedBefore && !x.contested(t.evidence().history(x.refusal.Code)) {
+		if x.failures == x.failedBefore && !x.contested(t.ofAllTopics().history(x.refusal.Code)) {
 			x.phase = confirmed
 			return t.retryAfter(x, 0)
 		}
