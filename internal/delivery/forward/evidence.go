@@ -126,8 +126,8 @@ func (t *Transfer) proof() proof {
 
 func (t *Transfer) evidence() *evidence { return t.core.ledger.evidence(t.proof()) }
 
-// ofAllTopics has only the messages that have failed and then got through. A verdict without a second witness needs there to be
-// none, because the first may have passed between two outages.
+// ofAllTopics can only speak for a message. It guards the verdicts that lack a second witness, because the first may have passed
+// between two outages.
 func (t *Transfer) ofAllTopics() *evidence { return t.core.ledger.evidence(proof{}) }
 
 func (t *Transfer) recordPass(f failure) {
@@ -141,6 +141,7 @@ func (t *Transfer) prove(by attempt) {
 		p := t.proof()
 		t.State.Proven = p.settings
 		t.core.ledger.evidence(p).recordDelivery(by)
+		t.ofAllTopics().recordDelivery(by)
 	}
 }
 

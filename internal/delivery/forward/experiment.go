@@ -215,7 +215,11 @@ func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause ti
 // endSweep follows the last of a series of probes, none of which has got through.
 func (t *Transfer) endSweep(x *experiment) error {
 	if x.phase == confirming {
-		if x.failures == x.failedBefore && !x.contested(t.ofAllTopics().history(x.refusal.Code)) {
+		all := t.ofAllTopics()
+		outage := x.failures > x.failedBefore || all.delivered().failedProbes >= outageProbes
+		// Few repeats in a long time mean that other queues, which fail too, have had the attempts in between.
+		outage = outage || x.repeats < x.refusal.standard().repeats && time.Since(x.witnessedAt) > evidenceAge+slowRepeats*RetryAfter(x.refusal)
+		if !outage && !x.contested(all.history(x.refusal.Code)) {
 			x.phase = confirmed
 			return t.retryAfter(x, 0)
 		}

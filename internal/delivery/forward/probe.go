@@ -225,6 +225,7 @@ func (t *Transfer) probeFailed(x *experiment, err error) error {
 	x.exhausted = x.exhausted && s.failed[at].count > 0
 	t.countFailure(at, code)
 	t.evidence().recordFailedProbe()
+	t.ofAllTopics().recordFailedProbe()
 	x.failures, s.probedTo = x.failures+1, max(s.probedTo, at+1)
 	x.notBefore = time.Now().Add(min(t.outageAge(x)/2, x.refusal.maxProbePause()))
 	if !isRefusal(err) {

@@ -28,6 +28,8 @@ const (
 	firstWitnessAge = 5 * time.Minute
 	// burstTime is how long a server may take to use up what it allows in a period.
 	burstTime = 5 * time.Second
+	// outageProbes of any sources that fail in a row show an outage to one that has nothing to try itself.
+	outageProbes = 8
 	// contestedProbes must get through in place of one second witness.
 	contestedProbes = 3
 	// Few failures prove little at a server that has just become flaky. So they are enough only where bad messages are
