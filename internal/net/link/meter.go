@@ -106,9 +106,11 @@ func (m *Meter) End(size int) {
 	}
 }
 
-// Answered records a response, which restarts the timeout. It returns the time since the last progress, or 0 if
-// the size of the request explains that.
-func (m *Meter) Answered() (waited time.Duration) {
+// Answered records a response, which restarts the timeout.
+func (m *Meter) Answered() { m.TimeAnswer() }
+
+// TimeAnswer is Answered, and returns the time since the last progress, or 0 if the size of the request explains that.
+func (m *Meter) TimeAnswer() (waited time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	before := m.movedAt

@@ -129,13 +129,13 @@ func (c *conn) readReply(req *http.Request, call call) (*reply, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, body := &reply{Response: resp, waited: c.meter.Answered()}, &responseBody{in: resp.Body, left: maxResponse}
+	r, body := &reply{Response: resp, waited: c.meter.TimeAnswer()}, &responseBody{in: resp.Body, left: maxResponse}
 	if resp.Header.Get("Content-Encoding") == "gzip" && resp.ContentLength != 0 { // a configured header may ask for it
 		body.in, body.err = gzip.NewReader(resp.Body)
 	}
 	progress := func() {
 		c.limit.N, body.left = maxResponse, maxResponse
-		r.waited = max(r.waited, c.meter.Answered())
+		r.waited = max(r.waited, c.meter.TimeAnswer())
 	}
 	switch {
 	case resp.StatusCode >= http.StatusMultipleChoices:
@@ -149,7 +149,7 @@ func (c *conn) readReply(req *http.Request, call call) (*reply, error) {
 	}
 	r.broken = body.broken()
 	if !r.broken {
-		r.waited = max(r.waited, c.meter.Answered())
+		r.waited = max(r.waited, c.meter.TimeAnswer())
 	}
 	return r, nil
 }

@@ -35,7 +35,7 @@ type queuedConn struct {
 }
 
 func newQueuedConn(c net.Conn, meter *link.Meter) *queuedConn {
-	return &queuedConn{Conn: meter.Wrap(c), Socket: link.SocketOf(c), onData: func() { meter.Answered() }, drained: wake.NewSignal()}
+	return &queuedConn{Conn: meter.Wrap(c), Socket: link.SocketOf(c), onData: meter.Answered, drained: wake.NewSignal()}
 }
 
 func (c *queuedConn) Read(p []byte) (int, error) {

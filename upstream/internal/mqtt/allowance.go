@@ -10,7 +10,7 @@ func (c *connection) allowOldestLocked() {
 // answeredLocked restarts the timeout. complete means that the oldest message has its last acknowledgement.
 func (c *connection) answeredLocked(complete bool) {
 	f := &c.flights[0]
-	f.waited = max(f.waited, c.meter.Answered())
+	f.waited = max(f.waited, c.meter.TimeAnswer())
 	if complete {
 		f.request.d.allowance.Answered(f.request.t.Source, f.waited)
 	}
