@@ -49,7 +49,8 @@ func (m *model) drain() {
 			continue
 		}
 		suspects := m.blockingSuspects(report)
-		if len(suspects) > 0 && time.Since(progressed) <= blameWithin {
+		replaysSuspects := m.kind.refusals != nil && replaying(report) == waiting // a dead letter gets its experiment again
+		if (len(suspects) > 0 || replaysSuspects) && time.Since(progressed) <= blameWithin {
 			continue
 		}
 		overdue := slices.ContainsFunc(suspects, func(p position) bool { return followed[p] || m.holdsValidMessage(p) })
