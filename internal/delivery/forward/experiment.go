@@ -214,18 +214,20 @@ func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause ti
 
 // endSweep follows the last of a series of probes, none of which has got through.
 func (t *Transfer) endSweep(x *experiment) error {
-	if x.phase == confirming {
-		all := t.ofAllTopics()
-		outage := x.failures > x.failedBefore || all.delivered().failedProbes >= outageProbes
-		// Few repeats in a long time mean that other queues, which fail too, have had the attempts in between.
-		outage = outage || x.repeats < x.refusal.standard().repeats && time.Since(x.witnessedAt) > evidenceAge+slowRepeats*RetryAfter(x.refusal)
-		if !outage && !x.contested(all.history(x.refusal.Code)) {
-			x.phase = confirmed
-			return t.retryAfter(x, 0)
-		}
-		x.phase, x.unconfirmed, x.direct, t.State.search.cover = seeking, true, false, cover{}
+	if x.phase != confirming {
+		return t.waitForOthers(x)
 	}
-	return t.waitForOthers(x)
+	all, e := t.ofAllTopics(), x.refusal
+	few := x.repeats < e.standard().repeats && !e.PauseStated && !t.evidence().history(e.Code).precedent()
+	crowded := few && time.Since(x.witnessedAt) > evidenceAge // other queues, which fail too, have had most attempts
+	if x.failures > x.failedBefore || all.delivered().failedProbes >= outageProbes || crowded || x.contested(all.history(e.Code)) {
+		x.phase, x.unconfirmed, x.direct, t.State.search.cover = seeking, true, false, cover{}
+		return t.waitForOthers(x)
+	}
+	if !few {
+		x.phase = confirmed
+	}
+	return t.retryAfter(x, 0)
 }
 
 // outageAge returns how long the message, or the receiver as a whole, has met nothing but refusals.

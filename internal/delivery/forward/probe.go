@@ -148,7 +148,8 @@ func (t *Transfer) chooseWitness(ms []message.Message, slots []Slot) int {
 		return 0
 	}
 	// The messages before the first witness may all be bad. But a single success must not condemn a long backlog.
-	if x.phase == confirming && slots[last].Offset < s.storedTo && (s.blamed || s.storedTo-x.offset <= shortRun) {
+	needsProbes := x.contested(t.ofAllTopics().history(x.refusal.Code))
+	if x.phase == confirming && !needsProbes && slots[last].Offset < s.storedTo && (s.blamed || s.storedTo-x.offset <= shortRun) {
 		return 0
 	}
 	return last
