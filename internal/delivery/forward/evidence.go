@@ -36,9 +36,10 @@ type evidence struct {
 }
 
 type deliveries struct {
-	proven       bool    // a message has been stored
-	last         attempt // the newest that has stored one
-	failedProbes int     // since then
+	proven       bool      // a message has been stored
+	last         attempt   // the newest that has stored one
+	failedProbes int       // since then
+	recoveredAt  time.Time // of the last delivery that followed outageProbes of those
 }
 
 // A codeHistory says how experiments with one SuspectError.Code have ended.
@@ -94,7 +95,12 @@ func (e *evidence) recordPass(f failure) {
 }
 
 func (e *evidence) recordDelivery(by attempt) {
-	e.locked(func() { e.deliveries = deliveries{proven: true, last: max(e.last, by)} })
+	e.locked(func() {
+		if e.failedProbes >= outageProbes {
+			e.recoveredAt = time.Now()
+		}
+		e.proven, e.last, e.failedProbes = true, max(e.last, by), 0
+	})
 }
 
 func (e *evidence) recordFailedProbe() { e.locked(func() { e.failedProbes++ }) }

@@ -217,17 +217,20 @@ func (t *Transfer) endSweep(x *experiment) error {
 	if x.phase != confirming {
 		return t.waitForOthers(x)
 	}
-	all, e := t.ofAllTopics(), x.refusal
-	few := x.repeats < e.standard().repeats && !e.PauseStated && !t.evidence().history(e.Code).precedent()
-	crowded := few && time.Since(x.witnessedAt) > evidenceAge // other queues, which fail too, have had most attempts
-	if x.failures > x.failedBefore || all.delivered().failedProbes >= outageProbes || crowded || x.contested(all.history(e.Code)) {
+	if x.failures > x.failedBefore || t.mayBeOutage(x) {
 		x.phase, x.unconfirmed, x.direct, t.State.search.cover = seeking, true, false, cover{}
 		return t.waitForOthers(x)
 	}
-	if !few {
-		x.phase = confirmed
-	}
+	x.phase = confirmed
 	return t.retryAfter(x, 0)
+}
+
+// mayBeOutage reports whether other sources cast doubt on the only witness of a message. If that has ended an outage in another
+// source, the message may have had no turn before the next outage began.
+func (t *Transfer) mayBeOutage(x *experiment) bool {
+	all := t.ofAllTopics()
+	d, overtaken := all.delivered(), t.State.search.storedTo > x.offset
+	return d.failedProbes >= outageProbes || d.recoveredAt.After(x.cleanSince) && !overtaken || x.contested(all.history(x.refusal.Code))
 }
 
 // outageAge returns how long the message, or the receiver as a whole, has met nothing but refusals.
