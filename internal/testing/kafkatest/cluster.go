@@ -88,7 +88,7 @@ func (c *Cluster) Restart() {
 	defer c.mu.Unlock()
 	c.starts++
 	for broker := range c.addresses {
-		listener, err := c.network.Listen(c.addresses[broker])
+		listener, err := c.listen(c.addresses[broker])
 		if err != nil {
 			c.t.Fatal(err)
 		}
