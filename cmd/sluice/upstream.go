@@ -130,6 +130,7 @@ For ten minutes after a success, a reload is allowed to remove the upstream.`,
 		if err != nil && ctx.Err() != nil {
 			left, waiting := explainWait(cmd.Context(), cmd.ErrOrStderr(), ctl, args[0])
 			err = errors.Join(fmt.Errorf("%s is not drained yet", args[0]), left.Err(), waiting.Err())
+			err = errors.New(strings.ReplaceAll(err.Error(), ".\n", "\n")) // each line break becomes a semicolon
 		}
 		if err != nil {
 			return ctl.completeError(err)

@@ -57,13 +57,13 @@ them, it takes the message that blocks a queue now, and fails if there are sever
 		if err != nil {
 			return ctl.completeError(err)
 		}
-		return printText(cmd, *asJSON, done, renderSkipped)
+		return printText(cmd, *asJSON, done, ctl.renderSkipped)
 	}
 	return cmd
 }
 
-func renderSkipped(done lanes.Skipped) string {
-	text := printable("the message at "+done.Location()+" is now a dead letter of "+done.Upstream) + "; see 'sluice dlq list'\n"
+func (f *controlFlags) renderSkipped(done lanes.Skipped) string {
+	text := printable("the message at "+done.Location()+" is now a dead letter of "+done.Upstream) + "; see: sluice dlq list" + f.target() + "\n"
 	if done.BlocksKey {
 		text += "later messages with its ordering key are held until you replay or drop it\n"
 	}
@@ -83,7 +83,11 @@ var (
 // completeCommands adds the flags that have selected the sidecar to the skip commands in its text, so that a pasted
 // command reaches the same sidecar.
 func (f *controlFlags) completeCommands(text string) string {
-	target := ""
+	return skipCommand.ReplaceAllStringFunc(text, func(command string) string { return command + f.target() })
+}
+
+// target returns the flags that have selected the sidecar, each after a space.
+func (f *controlFlags) target() (target string) {
 	f.cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if !slices.Contains(targetFlags, flag.Name) && !strings.HasPrefix(flag.Name, "tls") {
 			return
@@ -94,7 +98,7 @@ func (f *controlFlags) completeCommands(text string) string {
 		}
 		target += " --" + flag.Name + separator + shell.Quote(flag.Value.String())
 	})
-	return skipCommand.ReplaceAllStringFunc(text, func(command string) string { return command + target })
+	return target
 }
 
 // completeError is completeCommands for an error, which may be nil.

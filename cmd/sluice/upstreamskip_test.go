@@ -30,7 +30,7 @@ func TestSkipCommandOfADrainCanBePasted(t *testing.T) {
 		failed.want(t, exitFailure, "topic demo, queue 0, offset 0", "not this one")
 
 		_, command, _ := strings.Cut(failed.err, "with: sluice ")
-		call(t, nil, strings.Fields(command)...).want(t, exitOK, "offset 0 is now a dead letter of web")
+		call(t, nil, strings.Fields(command)...).want(t, exitOK, "offset 0 is now a dead letter of web", "sluice dlq list --data ")
 		call(t, nil, strings.Fields(command)...).want(t, exitFailure, "nothing was skipped")
 		run("dlq list").want(t, exitOK, "skipped by an operator")
 	}
