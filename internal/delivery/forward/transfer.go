@@ -45,8 +45,6 @@ type Transfer struct {
 	// first stay idle for Idle; see ClosedError.
 	Trial bool
 	Idle  time.Duration
-	// Closes means that earlier trials have shown the server to close the connection at the message.
-	Closes bool
 	// WireBytes is the size of its requests so far. Only drivers that compress whole requests count it.
 	WireBytes int
 
@@ -252,7 +250,6 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 	t.Trial = s != nil && end == 1 && ms[0].QueueOffset < min(s.to, s.closedTo)
 	if t.Trial {
 		t.Idle = s.trials.begin(ms[0].QueueOffset, len(ms[0].Body))
-		t.Closes = !s.trials.completed.IsZero()
 	} else if end == 1 {
 		end = t.sharedRepeat(r.slots)
 		t.sharing = end > 1

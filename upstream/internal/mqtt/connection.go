@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -59,6 +60,7 @@ type connection struct {
 	lastID  uint16
 	pong    chan struct{} // closed by the next PINGRESP; nil if none is awaited
 	err     error         // why it is closed
+	refused bool          // the server has closed it while messages were in flight
 }
 
 // A flight is a message that the server has not acknowledged.
@@ -123,6 +125,8 @@ func (c *connection) closeLocked(cause error) {
 	case forward.ClosedByPeer(cause):
 		cause = fmt.Errorf("the connection to %s was closed: %w", c.server.Address, cause)
 	}
+	_, disconnected := errors.AsType[*disconnectError](cause)
+	c.refused = len(c.flights) > 0 && (disconnected || forward.ClosedByPeer(cause)) && forward.RetryAfter(cause) == 0
 	c.err, c.out = cause, nil
 	_ = c.socket.Close()
 	for len(c.flights) > 0 {

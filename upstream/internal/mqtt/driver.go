@@ -4,7 +4,7 @@
 // Each connection has a clean session, so a server never recognizes a message that is sent again. A source uses one
 // connection at a time (pool.go), within the server's limits (connection.go).
 //
-// Lock order: a source's State, Driver.dialing, a connection's turn, Driver.mu, the connection's mu.
+// Lock order: a source's State, Driver.trying, Driver.dialing, a connection's turn, Driver.mu, the connection's mu.
 package mqtt
 
 import (
@@ -59,6 +59,7 @@ type Driver struct {
 	meters    [maxConnections]*link.Meter
 	allowance *link.Allowance[forward.Source]
 
+	trying  longlock.Mutex            // its holder may run a trial; unlike a turn, it keeps its waiters in order across a close
 	dialing longlock.Attempt          // its holder may open a connection
 	dialed  [maxConnections]time.Time // end of the last handshake of each client id; guarded by dialing
 	crowded wake.Signal               // sources share a full window

@@ -105,6 +105,20 @@ func (d *Driver) join(ctx context.Context, source forward.Source) (*flow, error)
 	return f, nil
 }
 
+// reconnect moves a flow to the first connection. The caller is its only batch, and has sent nothing.
+func (d *Driver) reconnect(ctx context.Context, f *flow) error {
+	c, err := d.connected(ctx)
+	if err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f.conn.sources--
+	f.conn = c
+	c.sources++
+	return nil
+}
+
 func (d *Driver) leave(source forward.Source, f *flow) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

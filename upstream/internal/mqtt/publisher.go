@@ -14,7 +14,7 @@ import (
 // errOneByOne ends a batch after one message, whose outcome decides whether more may follow.
 var errOneByOne = fmt.Errorf("%w: its first message was sent alone", forward.ErrRestart)
 
-// headStart lets the messages that have waited for a new connection go before one that will close it again.
+// headStart lets the messages that have waited for a new connection go before a trial that may close it again.
 const headStart = time.Millisecond
 
 // A request is the Publisher of a batch, and its only Request.
@@ -59,6 +59,41 @@ func (r *request) Explain(err error) error { return err }
 // Send returns when all messages are in the connection's buffer.
 func (r *request) Send() (n int, err error) {
 	r.sent = true
+	if r.t.Trial {
+		err = r.d.trying.LockContext(r.ctx)
+		if err != nil {
+			return 0, err
+		}
+		defer r.d.trying.Unlock()
+	}
+	for {
+		n, err = r.publishAll()
+		if n > 0 || !r.lostConnectionToOthers(err) {
+			return n, err
+		}
+		err = r.d.reconnect(r.ctx, r.flow)
+		if err != nil {
+			return 0, err
+		}
+	}
+}
+
+// lostConnectionToOthers reports whether the server has closed the connection at the messages of other sources, while this
+// request waited for its turn. That is no failure of its source.
+func (r *request) lostConnectionToOthers(err error) bool {
+	_, waited := errors.AsType[*forward.StaleError](err)
+	if !waited || r.ctx.Err() != nil {
+		return false
+	}
+	c := r.flow.conn
+	r.d.mu.Lock()
+	defer r.d.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.refused && r.flow.batches == 1 && !r.flow.failed.Load()
+}
+
+func (r *request) publishAll() (n int, err error) {
 	for c := r.flow.conn; n < len(r.ms); n++ {
 		if s := &r.slots[n]; s.Remembered && s.Stored() {
 			continue
@@ -102,9 +137,7 @@ func (r *request) publish(p *publication, slot int) error {
 
 // runTrial is publish for a trial. A close counts only if the server then accepts a connection, because a crash looks the same.
 func (r *request) runTrial(p *publication, slot int) error {
-	if r.t.Closes {
-		wake.Sleep(r.ctx, headStart)
-	}
+	wake.Sleep(r.ctx, headStart)
 	if err := r.publishAlone(p, slot); err != nil {
 		return err
 	}
