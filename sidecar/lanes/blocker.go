@@ -52,7 +52,8 @@ func (f *forwarder) trackBlockerLocked(t *transmission, r forward.Result) {
 		return
 	}
 	continues := forward.Rejection(r.Err) != nil || errors.Is(r.Err, forward.ErrRestart)
-	if !continues || f.fault != nil || r.Blocked != nil && r.Blocked.Offset == front {
+	inTrials := r.Blocked == nil && errors.Is(r.Err, forward.ErrNextTrial) && forward.ClosedByPeer(r.Err)
+	if !continues || inTrials || f.fault != nil || r.Blocked != nil && r.Blocked.Offset == front {
 		f.blockers[t.track] = f.newBlockerLocked(t, r, front)
 		f.publishLocked()
 	}

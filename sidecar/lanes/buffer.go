@@ -64,6 +64,16 @@ func (b *buffer) free() {
 	}
 }
 
+// readOne returns the message at an offset in memory of its own. It returns nil and no error if the message is gone.
+func (f *forwarder) readOne(at int64) (*message.Message, error) {
+	var b buffer
+	_, err := b.fill(f.lane.set.read, f.queue, span{from: at, to: at + 1}, spool.Limit{Messages: 1, Bytes: 1})
+	if err != nil || len(b.read) == 0 {
+		return nil, err
+	}
+	return &b.read[0], nil
+}
+
 // A reader is spool.Spool.Read.
 type reader func(*spool.Queue, int64, spool.Limit, spool.Filter, *spool.Records) spool.ReadResult
 

@@ -122,6 +122,9 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 		s.resting[e] = struct{}{}
 		return rest, false
 	}
+	if e.urged && s.outage != nil {
+		s.outage.urged = true
+	}
 	e.largeBytes = 0
 	delete(s.resting, e)
 	e.placeLocked(e.withholdLocked(d))

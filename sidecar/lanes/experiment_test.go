@@ -2,6 +2,7 @@ package lanes
 
 import (
 	"bytes"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -303,5 +304,37 @@ func TestQueuesThatCompeteForAQuotaGetNoDeadLetter(t *testing.T) {
 		awaitBacklog(s, 30*time.Minute)
 		want(t, "dead letters", s.letters.Status().Messages, 0)
 		want(t, "backlog", s.lane("t").Backlog, 0)
+	})
+}
+
+func TestTrialsOfSeveralQueuesFailNoOtherBatch(t *testing.T) {
+	withRefuser(t, refusalStyle{"3.1.1", 0}, func(t *testing.T, s *site, _ *refuser, _ refusalStyle) {
+		for s.queue = range int32(4) {
+			s.accept("t", "bad", 1)
+			s.accept("t", "good", 5)
+		}
+		pass(8 * time.Second)
+		want(t, "messages that the status names", s.Status().Upstreams[0].Waiting.Count, 4)
+		for range 100 {
+			s.put("other", "good", 1)
+			pass(700 * time.Millisecond)
+		}
+		other := s.lane("other")
+		want(t, "forwarded of the other topic", other.Forwarded, 100)
+		want(t, "its failures", other.Failures, 0)
+		want(t, "dead letters", s.letters.Status().Messages, 4)
+	})
+}
+
+func TestWaitingMessagesOfManyTopicsDelayNoDrain(t *testing.T) {
+	withWebhook(t, streams.Policy{}, func(t *testing.T, s *site, _ *refuser) {
+		for i := range witnesses + 4 {
+			s.put(fmt.Sprint("t", i), "bad", 1)
+		}
+		pass(15 * time.Minute)
+		began := time.Now()
+		_, err := s.Drain(t.Context(), "core")
+		want(t, "the drain fails", err != nil, true)
+		within(t, "its duration", time.Since(began), 0, 10*time.Second)
 	})
 }

@@ -92,6 +92,7 @@ func (r *retryState) condition(stallAfter time.Duration) condition {
 type outage struct {
 	retryState
 	probing   bool
+	urged     bool            // a queued entry may be
 	queues    int             // that have failed
 	topics    map[string]bool // of those queues, up to witnesses
 	untriedAt time.Time       // retryAt for entries that may succeed where the others have failed
@@ -145,13 +146,15 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 	if o.probing {
 		return nil, wake.Forever
 	}
-	if wait := max(o.retryAt.Sub(now), 0); wait > 0 && len(o.topics) >= witnesses && o.reservedFor == nil {
+	if wait := max(o.retryAt.Sub(now), 0); wait > 0 && len(o.topics) >= witnesses && o.reservedFor == nil && !o.urged {
 		return nil, wait
 	}
 	var best *entry
 	wait := wake.Forever
+	o.urged = false
 	for _, q := range [...]*fairQueue{&s.live, &s.backlog} {
 		for e := range q.entries {
+			o.urged = o.urged || e.urged
 			if early := s.probeAtLocked(e).Sub(now); early > 0 {
 				wait = min(wait, early)
 			} else if best == nil || o.turn(e).Before(o.turn(best)) {

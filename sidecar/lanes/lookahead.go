@@ -31,7 +31,7 @@ func (f *forwarder) addDistant(ctx context.Context, t *transmission, b *buffer) 
 	if at == 0 {
 		return
 	}
-	m := f.readOne(at)
+	m, _ := f.readOne(at)
 	if m == nil {
 		return
 	}
@@ -64,16 +64,6 @@ func hasUntried(ms []message.Message, ahead *forward.Lookahead) bool {
 		}
 	}
 	return false
-}
-
-// readOne returns the message at an offset in memory of its own, or nil.
-func (f *forwarder) readOne(at int64) *message.Message {
-	var b buffer
-	_, err := b.fill(f.lane.set.read, f.queue, span{from: at, to: at + 1}, spool.Limit{Messages: 1, Bytes: 1})
-	if err != nil || len(b.read) == 0 {
-		return nil
-	}
-	return &b.read[0]
 }
 
 // findDistant returns the offset of a message of a track that the batch lacks, or 0.
@@ -150,7 +140,8 @@ func (f *forwarder) noteProbed(t *transmission, p *forward.Probed) {
 	if f.probed.to <= f.cursor.Offset() {
 		f.probed = probedValues{cursor: f.cursor, newest: newest{}}
 	}
-	if m := f.readOne(p.Offset); m != nil {
+	m, _ := f.readOne(p.Offset)
+	if m != nil {
 		key, _ := message.Property(m.Properties, t.policy.OrderingKey)
 		f.probed.newest.note(key, p.Offset)
 		f.probed.to = max(f.probed.to, p.Offset)

@@ -112,18 +112,20 @@ func (r *refuser) serve(s *site, style refusalStyle) (upstream.Pipeliner, error)
 
 func withEachRefuser(t *testing.T, test func(*testing.T, *site, *refuser, refusalStyle)) {
 	for _, style := range refusalStyles {
-		t.Run(fmt.Sprint(style.protocol, "/", style.code), func(t *testing.T) {
-			simulate(t, func(t *testing.T, s *site) {
-				r := new(refuser)
-				sender, err := r.serve(s, style)
-				s.must(err)
-				s.tune(func(u *Upstream) { u.Sender = sender })
-				s.settings.Rules[0].Body = "~{property.k}~{offset}"
-				s.start()
-				test(t, s, r, style)
-			})
-		})
+		t.Run(fmt.Sprint(style.protocol, "/", style.code), func(t *testing.T) { withRefuser(t, style, test) })
 	}
+}
+
+func withRefuser(t *testing.T, style refusalStyle, test func(*testing.T, *site, *refuser, refusalStyle)) {
+	simulate(t, func(t *testing.T, s *site) {
+		r := new(refuser)
+		sender, err := r.serve(s, style)
+		s.must(err)
+		s.tune(func(u *Upstream) { u.Sender = sender })
+		s.settings.Rules[0].Body = "~{property.k}~{offset}"
+		s.start()
+		test(t, s, r, style)
+	})
 }
 
 // aboutAMinute is how long bad messages may hold up others.

@@ -11,7 +11,6 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // freeRestarts is how often in a row a batch is sent again without a pause after forward.ErrRestart.
@@ -181,14 +180,11 @@ func (f *forwarder) setAside(ctx context.Context, t *transmission, n int) error 
 
 // parkNext reads the first message without a fate again, and parks it.
 func (f *forwarder) parkNext(ctx context.Context, t *transmission, rejected *forward.RejectedError) error {
-	at := t.from + int64(len(t.fates))
-	next := span{from: at, to: at + 1}
-	b := takeBuffer(next)
-	defer b.free()
-	if _, err := b.fill(f.lane.set.read, f.queue, next, spool.Limit{Messages: 1, Bytes: 1}); err != nil || len(b.read) == 0 {
+	m, err := f.readOne(t.from + int64(len(t.fates)))
+	if m == nil {
 		return err // a message that is gone is accounted for by the next batch
 	}
-	return f.park(ctx, t, &b.read[0], rejected)
+	return f.park(ctx, t, m, rejected)
 }
 
 // park hands m, the first message without a fate, to the dead letters.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // ErrNotBlocked is wrapped when a SkipOrder selects no message that blocks a queue.
@@ -145,17 +144,14 @@ func (all entries) abandon(b *blocker) (mayBeStored bool) {
 }
 
 func (f *forwarder) parkBlockerLocked(ctx context.Context, b *blocker, reason string) (blocksKey bool, err error) {
-	set, one := f.lane.set, span{from: b.offset, to: b.offset + 1}
-	buf := takeBuffer(one)
-	defer buf.free()
-	_, err = buf.fill(set.read, f.queue, one, spool.Limit{Messages: 1, Bytes: 1})
+	m, err := f.readOne(b.offset)
 	if err != nil {
 		return false, err
 	}
-	if len(buf.read) == 0 || !f.current() {
+	if m == nil || !f.current() {
 		return false, errBlockerGone
 	}
-	m := &buf.read[0]
+	set := f.lane.set
 	key := blockingKey(set.o.Policy(f.queue.Topic()), m)
 	return key != nil, set.o.Letters.Park(ctx, f.lane.upstream, m, key, reason)
 }

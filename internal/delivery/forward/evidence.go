@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// This file collects what the sources of a topic learn about a receiver. Other topics say nothing about a message, because
-// a server may deny a whole topic.
+// This file collects what the sources of a topic learn about a receiver. Other topics cannot show that a message is at
+// fault, because a server may deny a whole topic. They can only cast doubt on that; see ofAllTopics.
 
 const (
 	// evidenceAge is how long an observation of the receiver is relied on.

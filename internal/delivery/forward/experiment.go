@@ -205,7 +205,7 @@ func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause ti
 	case h.precedent():
 		return std.spacing, f.count < std.afterPrecedent(h, time.Since(x.since))
 	}
-	missing, left := std.repeats+min(2*x.failures, maxProbeRepeats)+h.repeats-x.repeats, std.patience-time.Since(x.witnessedAt)
+	missing, left := minRepeats+min(2*x.failures, maxProbeRepeats)+h.repeats-x.repeats, std.patience-time.Since(x.witnessedAt)
 	if left <= -std.patience && h.repeats == 0 {
 		missing = slowRepeats - x.repeats
 	}

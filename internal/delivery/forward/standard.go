@@ -6,7 +6,6 @@ import "time"
 type standard struct {
 	delay    time.Duration // before the first probe, so that a passing failure changes no order
 	patience time.Duration // of the repeats
-	repeats  int
 	// After a precedent, so many failures in all are enough: for a message among good ones, and for
 	// one in a run of rejected ones.
 	scattered, inRun int
@@ -14,12 +13,14 @@ type standard struct {
 }
 
 var (
-	definiteStandard = standard{delay: time.Second, patience: 15 * time.Second, repeats: 12, scattered: 3, inRun: 1}
-	vagueStandard    = standard{delay: 5 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2}
-	quotaStandard    = standard{delay: 10 * time.Second, patience: 25 * time.Second, repeats: 12, scattered: 10, inRun: 2, spacing: 150 * time.Millisecond}
+	definiteStandard = standard{delay: time.Second, patience: 15 * time.Second, scattered: 3, inRun: 1}
+	vagueStandard    = standard{delay: 5 * time.Second, patience: 25 * time.Second, scattered: 10, inRun: 2}
+	quotaStandard    = standard{delay: 10 * time.Second, patience: 25 * time.Second, scattered: 10, inRun: 2, spacing: 150 * time.Millisecond}
 )
 
 const (
+	// minRepeats is how often a message must fail after its first witness.
+	minRepeats = 12
 	// maxPause is the longest wait between the attempts of an outage.
 	maxPause = 20 * time.Second
 	// maxProbeRepeats bounds the repeats that are added, two for each failed probe, because those hint at a flaky server.
