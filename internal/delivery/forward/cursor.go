@@ -36,19 +36,21 @@ func (s *State) adopt(c *Cursor) {
 func (t *Transfer) Resume(site Site, c *Cursor) {
 	s, first := t.State, t.slots[t.next].Offset
 	site.Store, site.Cursor, site.Boot = unique.Make(c.Store).Value(), c.Cursor, c.Boot
+	returnedAt := first
 	if c.Next == 0 {
-		site.First = first
+		site.First, returnedAt = first, 0
 	}
 	switch {
 	case s.Site == Site{}: // any earlier attempts had no cursor
 		s.ReportDuplicates(max(first, s.Acked), CauseUnanswered)
 	case s.Site.Continues(site.Cluster, site.Broker, c):
 		s.checkLoss(c)
-		site.First = min(s.Site.First, first)
+		site.First, returnedAt = min(s.Site.First, first), min(s.ReturnedAt, first)
 	default:
 		s.ReportDuplicates(max(first, s.Acked), CauseRerouted)
 	}
-	s.Site, s.Ticket, s.Next, s.waitingSince = site, c.Ticket, c.Next, nil
+	s.Site, s.ReturnedAt = site, returnedAt
+	s.Ticket, s.Next, s.waitingSince = c.Ticket, c.Next, nil
 	t.core.checkBehind(s, c)
 	s.adopt(c)
 	s.checkClone(first)
@@ -104,7 +106,7 @@ func (s *State) checkLoss(c *Cursor) bool {
 			return false
 		}
 		var found bool
-		if from, found = s.firstSettled(max(from, s.Acked)); !found {
+		if from, found = s.firstSettled(max(from, s.Acked, s.ReturnedAt)); !found {
 			return false
 		}
 	}

@@ -38,6 +38,8 @@ type Note struct {
 	AckedAt int64  `json:"acked_at,omitempty"`
 	// Addr is where the broker of Offsets was last reached.
 	Addr string `json:"addr,omitempty"`
+	// ShortEnd, unless it is 0, is 1 + an offset of Target from which messages may be lost; see State.NoteShortEnd.
+	ShortEnd int64 `json:"short_end,omitempty"`
 	// Former locates the messages that went to the previous target, if that took plain sends.
 	Former QueuePosition `json:"former,omitzero"`
 	// ReplayedTo is the offset after the messages that an operator has asked to send again.
@@ -46,6 +48,8 @@ type Note struct {
 	Target protocol.MessageQueue `json:"target,omitzero"`  // RocketMQ queue that was sent to last
 	Site   Site                  `json:"site,omitzero"`    // Sluice broker that was sent to last
 	Landed int64                 `json:"landed,omitempty"` // lower bound of the cursor there
+	// ReturnedAt is the offset at which the source has come back to Site, after it had used another receiver.
+	ReturnedAt int64 `json:"returned_at,omitempty"`
 
 	// Keyed means that the source has had a message with an ordering key, so it waits for a Target that is away.
 	Keyed bool `json:"keyed,omitempty"`

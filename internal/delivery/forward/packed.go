@@ -12,10 +12,10 @@ type packed struct {
 	own    string                     // as varints the queue, the target queue and ownNumbers; then ownStrings, each after its length
 }
 
-func (v *stateValues) ownNumbers() [21]*int64 {
+func (v *stateValues) ownNumbers() [22]*int64 {
 	return [...]*int64{
 		&v.First, &v.Sent, &v.Acked, &v.Fingerprint, &v.LostFrom, &v.LostTo, &v.ReplayedTo, &v.AckedAt, &v.Landed, &v.Site.First,
-		&v.PreviousSite.Landed, &v.PreviousSite.LeftAt, &v.PreviousSite.Site.First, &v.AckedBelow,
+		&v.PreviousSite.Landed, &v.PreviousSite.LeftAt, &v.PreviousSite.Site.First, &v.AckedBelow, &v.ReturnedAt,
 		&v.savedSent, &v.savedHash, &v.inherited, &v.reportedFrom, &v.reportedTo, &v.Ticket, &v.Next,
 	}
 }

@@ -61,6 +61,7 @@ func (s *State) SetTarget(target protocol.MessageQueue) {
 
 // leaveQueue ends the source's position in its target. It becomes the former one if it has any messages.
 func (s *State) leaveQueue() {
+	s.cutAtShortEnd()
 	if p := DecodePosition(s.Offsets); p.Top() > 0 {
 		s.Former = s.positionInTarget()
 	}
@@ -78,6 +79,34 @@ func (s *State) EnterQueue(log LogID, first int64) error {
 		s.ledger.tails.join(s)
 	}
 	return s.pendingLoss()
+}
+
+// NoteShortEnd precedes a send to a queue that seems to lack acknowledged messages from an offset on, although its broker may
+// only be slow to count them. The response to the send shows which it is. Without one, the send may have refilled the queue,
+// so the messages count as lost. The note is saved first, so that a power cut has the same effect.
+func (s *State) NoteShortEnd(from int64) {
+	s.ShortEnd = from + 1
+	s.SaveBeforeSend()
+}
+
+// UnansweredInQueue records that a queue may have stored ms.
+func (s *State) UnansweredInQueue(log LogID, ms []message.Message) {
+	if s.ShortEnd > 0 {
+		s.applyCuts(offsetAfter(ms))
+	}
+	s.ledger.tails.Unanswered(log, len(ms))
+}
+
+// cutAtShortEnd takes a short end that no response has explained for a loss.
+func (s *State) cutAtShortEnd() {
+	if s.ShortEnd == 0 {
+		return
+	}
+	p := DecodePosition(s.Offsets)
+	log := LogID{s.Target, p.Destination, p.Stream}
+	tail := s.ledger.tails.Get(log)
+	s.ledger.Observe(log, &tail, LogEnd{End: s.ShortEnd - 1, Contact: Contact{Addr: tail.Addr}})
+	s.ShortEnd = 0
 }
 
 // StoredInQueue records that a queue has stored ms at the end that it has stated. before is its tail from before their

@@ -80,3 +80,25 @@ func TestMessagesThatFailedOverAreNotExpectedInAPlainQueue(t *testing.T) {
 		t.Errorf("the queue must have %d messages, want 10", expected)
 	}
 }
+
+// The note is from before a crash, and lacks that another broker has acknowledged the messages from 26 to 49.
+func TestMessagesThatWentElsewhereAreNoLossAfterAReturn(t *testing.T) {
+	for passed, wantLoss := range map[int64]bool{49: false, 50: true} {
+		keeper := &savedNote{note: Note{Acked: 26, Sent: 1024, Site: Site{Broker: "west", Store: "w"}}}
+		l := NewLedger(LedgerOptions{Keeper: keeper, Notes: []Note{keeper.note}})
+		l.WithState(Source{}, func(s *State) {
+			transfer := &Transfer{State: s, core: &Core{ledger: l}, slots: []Slot{{Offset: 49}}}
+			transfer.Resume(Site{Broker: "east"}, &Cursor{Store: "e", Next: 24, Boot: 1})
+			s.save(1024)
+		})
+
+		l = NewLedger(LedgerOptions{Keeper: keeper, Notes: []Note{keeper.note}})
+		l.UseHistory(func(_ Source, from, to int64) (int64, bool) { return from, from < min(to, passed) })
+		l.WithState(Source{}, func(s *State) {
+			lost := s.checkLoss(&Cursor{Store: "e", Next: 24, Boot: 2})
+			if lost != wantLoss {
+				t.Errorf("with the cursor at %d, reports a loss: %t", passed, lost)
+			}
+		})
+	}
+}

@@ -32,12 +32,12 @@ type State struct {
 // positions are the fields of a note that say where the upstream has stored the acknowledged messages.
 type positions struct {
 	stream, offsets, former string
-	ackedBelow              int64
+	ackedBelow, shortEnd    int64
 	proven                  int64
 }
 
 func (n *Note) positions() positions {
-	return positions{n.Stream, n.Offsets, n.Former.Offsets, n.AckedBelow, n.Proven}
+	return positions{n.Stream, n.Offsets, n.Former.Offsets, n.AckedBelow, n.ShortEnd, n.Proven}
 }
 
 // lock waits for the state.

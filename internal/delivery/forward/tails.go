@@ -217,6 +217,7 @@ func (c *Core) checkLogs(ctx context.Context, r *round, logs []LogID, limit int)
 // applyCuts records the losses that its cuts mean for the source. The messages before offset
 // sent have reached the broker, so a resend repeats them.
 func (s *State) applyCuts(sent int64) {
+	s.cutAtShortEnd()
 	t := &s.ledger.tails
 	t.mu.Lock()
 	cuts, partitions := t.cuts[s.Source], t.partitions[s.Source]

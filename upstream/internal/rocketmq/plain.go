@@ -54,10 +54,23 @@ func (p *publisher) preparePlain(slots []forward.Slot) (_ forward.Request, err e
 		send.req = new(plainRequest)
 	}
 	send.slots, send.response = slots, forward.Response{}
-	if err := send.checkQueue(); err != nil {
-		return nil, err
+	return send, send.prepare()
+}
+
+func (p *plainSend) prepare() error {
+	from, short, err := p.checkQueue()
+	if err != nil {
+		return p.transient(err)
 	}
-	return send, send.pack()
+	err = p.state.EnterQueue(p.log, p.rest[0].QueueOffset)
+	if err != nil {
+		return err
+	}
+	err = p.pack()
+	if err == nil && short {
+		p.state.NoteShortEnd(from)
+	}
+	return err
 }
 
 // release returns the queue's token and the request's buffers.
@@ -80,6 +93,9 @@ func (p *plainSend) Send() (int, error) {
 	if err == nil {
 		err = p.checkStored(resp)
 	}
+	if err == nil || !classifySend(err).mayBeStored() {
+		p.state.ShortEnd = 0
+	}
 	status := forward.Unknown
 	if err == nil {
 		if err = p.recordOffset(resp, p.rest[:n], &tail); err == nil {
@@ -90,7 +106,7 @@ func (p *plainSend) Send() (int, error) {
 		failure := classifySend(err)
 		switch {
 		case failure.mayBeStored():
-			p.s.Ledger().Tails().Unanswered(p.log, n)
+			p.state.UnansweredInQueue(p.log, p.rest[:n])
 		case resp != nil:
 			status = forward.Refused
 		default:

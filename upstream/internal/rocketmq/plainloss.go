@@ -113,13 +113,8 @@ func (c *brokerConn) topicMoved(ctx context.Context, q protocol.MessageQueue) (b
 // messages were stored after the last acknowledgement, and puts the other queues in doubt.
 func (c *brokerConn) logEnd(ctx context.Context, q protocol.MessageQueue, tail *forward.Tail, end int64) forward.LogEnd {
 	stated, lost := forward.LogEnd{End: end}, end < tail.End
-	if lost && end > 0 && tail.AckedAt.Unix() >= earliestSetClock {
-		h := protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: q.QueueID, Timestamp: tail.AckedAt.UnixMilli() + 1}
-		if first, known, _ := c.askOffset(ctx, queueRequest(q, protocol.SearchOffsetByTimestamp, &h)); known {
-			stated.Refilled = end - first
-		}
-	}
 	if lost {
+		stated.Refilled = c.refilled(ctx, q, tail, end)
 		c.losses.Add(1)
 		c.doubt()
 	}
@@ -127,17 +122,42 @@ func (c *brokerConn) logEnd(ctx context.Context, q protocol.MessageQueue, tail *
 	return stated
 }
 
-// checkQueue looks for a loss before a send can hide it, and points the source's position at the queue.
-func (p *plainSend) checkQueue() error {
-	tail := p.s.Ledger().Tails().Get(p.log)
-	if checked := tail.Connection != 0 && tail.Connection == p.conn.period(); !checked && settled(&tail) {
-		stated, err := p.conn.readEnd(p.ctx, p.target, &tail)
-		if err != nil {
-			return p.transient(err)
-		}
-		p.s.Ledger().Observe(p.log, &tail, stated)
+// refilled returns forward.LogEnd.Refilled.
+func (c *brokerConn) refilled(ctx context.Context, q protocol.MessageQueue, tail *forward.Tail, end int64) int64 {
+	if end == 0 || tail.AckedAt.Unix() < earliestSetClock {
+		return 0
 	}
-	return p.state.EnterQueue(p.log, p.rest[0].QueueOffset)
+	h := protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: q.QueueID, Timestamp: tail.AckedAt.UnixMilli() + 1}
+	first, known, _ := c.askOffset(ctx, queueRequest(q, protocol.SearchOffsetByTimestamp, &h))
+	if !known {
+		return 0
+	}
+	return end - first
+}
+
+// checkQueue looks for a loss before a send can hide it. short means that the queue lacks messages from an offset on, for which
+// dispatchLag may be the reason.
+func (p *plainSend) checkQueue() (from int64, short bool, err error) {
+	ledger := p.s.Ledger()
+	tail := ledger.Tails().Get(p.log)
+	if tail.End == 0 || tail.Connection != 0 && tail.Connection == p.conn.period() {
+		return 0, false, nil
+	}
+	if settled(&tail) {
+		stated, err := p.conn.readEnd(p.ctx, p.target, &tail)
+		if err == nil {
+			ledger.Observe(p.log, &tail, stated)
+		}
+		return 0, false, err
+	}
+	end, known, err := p.conn.askOffset(p.ctx, endRequest(p.target))
+	if known && end < tail.End {
+		return min(end, end-p.conn.refilled(p.ctx, p.target, &tail, end)), true, nil
+	}
+	if err == nil {
+		ledger.Observe(p.log, &tail, p.conn.logEnd(p.ctx, p.target, &tail, tail.End))
+	}
+	return 0, false, err
 }
 
 // recordOffset tells the core the offset at which ms were stored. It returns ErrRestart if the source must go back.

@@ -67,6 +67,20 @@ func (f *lossFixture) send(queue int, ms []message.Message) {
 	time.Sleep(time.Second)
 }
 
+// sendUnanswered has the broker call received, store ms and close the connection.
+func (f *lossFixture) sendUnanswered(ms []message.Message, received func()) {
+	f.t.Helper()
+	f.cluster.Control(protocol.SendBatchMessage, func(clienttest.Request) clienttest.Verdict {
+		received()
+		return clienttest.Verdict{Close: true}
+	})
+	defer f.cluster.Control(protocol.SendBatchMessage, nil)
+	_, err := f.sender.Send(f.t.Context(), orders(0, ms))
+	if !errors.Is(err, forward.ErrUnavailable) {
+		f.t.Fatal(err)
+	}
+}
+
 func (f *lossFixture) expectRestart(queue int, ms []message.Message) {
 	f.t.Helper()
 	if r := f.sender.Start(f.t.Context(), orders(queue, ms)).Wait(); r.Accepted != 0 || !errors.Is(r.Err, forward.ErrRestart) {
@@ -148,13 +162,29 @@ func TestPlainLossIsFoundAndBounded(t *testing.T) {
 		"partly refilled by an unanswered send, without read rights": func(f *lossFixture) {
 			f.denyOffsetRequests()
 			f.restore(5)
-			f.cluster.Control(protocol.SendBatchMessage, func(clienttest.Request) clienttest.Verdict { return clienttest.Verdict{Close: true} })
-			if _, err := f.sender.Send(f.t.Context(), orders(0, spooled(20, 25))); !errors.Is(err, forward.ErrUnavailable) {
-				f.t.Fatal(err)
-			}
-			f.cluster.Control(protocol.SendBatchMessage, nil)
+			f.sendUnanswered(spooled(20, 25), func() {})
 			f.expectRestart(0, spooled(20, 25))
 			f.expectLost(0, 5, 25)
+		},
+		"refilled by an unanswered send": func(f *lossFixture) {
+			f.restore(18)
+			f.sendUnanswered(spooled(20, 25), func() {})
+			f.expectLost(0, 18, 25)
+		},
+		"refilled by another producer and an unanswered send": func(f *lossFixture) {
+			f.restore(15)
+			f.otherProducer(3)
+			f.sendUnanswered(spooled(20, 25), func() {})
+			f.expectLost(0, 15, 25)
+		},
+		"refilled by a send during a power cut": func(f *lossFixture) {
+			f.restore(18)
+			saved := make(chan *forward.Ledger, 1)
+			f.sendUnanswered(spooled(20, 25), func() { saved <- f.store.Open("edge") })
+			f.start(<-saved)
+			note, _ := f.ledger.Note(forward.Source{Topic: "orders"})
+			f.expectRestart(0, spooled(20, 25))
+			f.expectLost(0, 18, note.Sent)
 		},
 		"by another source of the queue": func(f *lossFixture) {
 			f.restore(13)
@@ -281,6 +311,8 @@ func TestPlainLossIsNotInvented(t *testing.T) {
 			})
 			f.restore(20)
 			f.send(0, spooled(20, 22))
+			f.ledger.SavePositions()
+			f.crash(spooled(0, 22))
 		},
 		"no read rights": func(f *lossFixture) { f.denyOffsetRequests(); f.restore(20) },
 		"shared queue": func(f *lossFixture) {
