@@ -63,7 +63,11 @@ func (s *Set) findSettled(name string, source forward.Source, from, to int64, ma
 	defer b.free()
 	for from < to {
 		if _, err := b.fill(s.read, q, span{from: from, to: to}, spool.Limit{Messages: liveBatch, Bytes: 1 << 20}); err != nil || len(b.read) == 0 {
-			return from, true // nothing shows that it was left out
+			if !s.gaveUp(name, &message.Message{Topic: q.Topic(), QueueID: q.ID(), QueueOffset: from}) {
+				return from, true // nothing shows that it was left out
+			}
+			from++
+			continue
 		}
 		for i := range b.read {
 			m := &b.read[i]

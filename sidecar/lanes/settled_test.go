@@ -40,3 +40,17 @@ func TestHistoryOfATrackHasOnlyItsOwnMessages(t *testing.T) {
 		})
 	}
 }
+
+func TestDiscardedMessagesAreNotTakenForAcknowledgedOnceTheyAreGone(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.start()
+		s.put("t", "", 10)
+		s.drained()
+		s.spool.Queue("t", 0).GiveUp(10)
+		s.o.GaveUp = func(_ string, m *message.Message) bool { return m.Topic == "t" && m.QueueOffset < 7 }
+		_, found := s.firstSettled("core", forward.Source{Topic: "t"}, 0, 7)
+		want(t, "an acknowledged message among the discarded ones", found, false)
+		offset, _ := s.firstSettled("core", forward.Source{Topic: "t"}, 0, 10)
+		want(t, "the first acknowledged offset", offset, 7)
+	})
+}

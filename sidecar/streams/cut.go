@@ -100,6 +100,9 @@ func (t *Table) restoreFloors() {
 	for topic, floors := range b.Floors {
 		for id, f := range floors {
 			if q := t.spool.LookupQueue([]byte(topic), id); q != nil {
+				if f.Offset <= q.Min() { // nothing else shows that the cursors have passed these without an acknowledgement
+					continue
+				}
 				if _, last, err := t.spool.Measure(q, f.Offset-1, f.Offset); err == nil && last == f.Last {
 					q.GiveUp(f.Offset)
 					continue

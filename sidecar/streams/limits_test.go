@@ -112,6 +112,24 @@ func TestDropOldestGoesByTheOrderOfTheLog(t *testing.T) {
 	})
 }
 
+func TestFloorOutlastsItsMessages(t *testing.T) {
+	u := with(Policy{MaxMessages: 1, WhenFull: DropOldest})
+	u.store.MaxAge = time.Minute
+	bubble(t, u, func(t *testing.T, s *site) {
+		s.put("t", 1, 1)
+		for range 30 {
+			s.put("local", 1, 8<<10)
+		}
+		s.put("t", 1, 1)
+		pass(10 * time.Minute)
+		s = s.restart()
+		q := s.queue("t")
+		if q.Min() != 1 || s.Floor(q) != 1 {
+			t.Errorf("the queue begins at %d and its floor is %d, want 1", q.Min(), s.Floor(q))
+		}
+	})
+}
+
 func TestResidenceTimeIgnoresTheClockAndSurvivesStarts(t *testing.T) {
 	for cause, p := range map[Cause]Policy{Expired: {TTL: time.Minute}, TooOld: {MaxAge: time.Minute, WhenFull: DropOldest}} {
 		var wall atomic.Int64

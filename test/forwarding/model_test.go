@@ -45,15 +45,17 @@ func TestMain(m *testing.M) {
 
 // regressionSeeds have each shown a defect. A change to the list of steps gives them other steps.
 var regressionSeeds = map[string][]int{
-	"sluice":           {1027, 1031},
-	"kafka":            {86, 94, 102, 137, 1035},
+	"sluice":           {1027, 1031, 86014},
+	"kafka":            {86, 94, 102, 137, 1035, 88574},
 	"kafka-switching":  {29},
-	"apache":           {4023},
+	"apache":           {4023, 86017, 87090, 87112},
 	"jetstream-atomic": {4005, 4011, 20180},
 	"mqtt311":          {1008, 7071, 58111},
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
 	"http-input":       {11, 1007},
+	"refusing-mqtt311": {85035},
+	"refusing-webhook": {84007},
 }
 
 func seedsOf(k kind) (list []int) {
