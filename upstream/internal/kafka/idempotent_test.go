@@ -357,3 +357,22 @@ func TestTokenNeedsTLSOrAChoice(t *testing.T) {
 		}
 	}
 }
+
+func TestMarkerOfAnAbandonedTransactionHidesNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ms := newRig(t), forwardtest.Spooled(0, 11)
+		d := r.start(new(forwardtest.NoteStore), "")
+		r.sendFailing(d, ms[:10], kmsg.EndTxn, kerr.CoordinatorNotAvailable)
+		d = r.startWith(d.Ledger(), Options{NoTransactions: true})
+		deliver(t, d, ms[:10])
+		restore := r.BackUp()
+		deliver(t, d, ms[10:])
+		time.Sleep(2 * firstTransactionTimeout)
+		restore()
+		time.Sleep(2 * time.Minute)
+		n, _ := d.Ledger().Note(orders)
+		if n.LostFrom != 10 || n.LostTo != 11 {
+			t.Errorf("lost [%d, %d), want [10, 11)", n.LostFrom, n.LostTo)
+		}
+	})
+}

@@ -54,6 +54,7 @@ type Driver struct {
 	*forward.Core
 	o           Options
 	secret      atomic.Pointer[string] // the current token or password
+	created     time.Time
 	destination string
 	topic       template.Template
 	site        forward.Site
@@ -82,7 +83,7 @@ func New(o Options) (*Driver, error) {
 		return nil, err
 	}
 	encryption := link.ClientTLS(o.TLS, servers[0])
-	d := &Driver{o: o, sources: map[forward.Source]*source{}}
+	d := &Driver{o: o, created: time.Now(), sources: map[forward.Source]*source{}}
 	d.secret.Store(new(cmp.Or(o.Token, o.Password)))
 	mechanisms, err := mechanismsOf(&o, &d.secret, encryption != nil)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -56,7 +57,23 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 		p.d.fallBack(cause)
 		p.transactional = false
 	}
-	return forward.Caps{Dedup: forward.DedupNone}, nil
+	return forward.Caps{Dedup: forward.DedupNone}, p.abortLastTransaction()
+}
+
+// abortLastTransaction follows a switch to NoTransactions. A transaction that the source has left open would hold up consumers
+// until its timeout, and its markers could then take the offsets of lost records. A coordinator that refuses delays nothing.
+func (p *publisher) abortLastTransaction() error {
+	d, site := p.d, &p.transfer.State.Site
+	millis := d.transactionMillis.Load()
+	if !d.o.NoTransactions || site.Broker != siteName || time.Since(d.created).Milliseconds() >= int64(millis) {
+		return nil
+	}
+	last := producer{name: site.Cursor}
+	_, err := last.initialize(p.ctx, d.cluster, millis)
+	if isResponse(err) || isDefinite(err) {
+		return nil
+	}
+	return err
 }
 
 // resume opens the source's cursor unless the State has a valid one.
