@@ -338,3 +338,19 @@ func TestWaitingMessagesOfManyTopicsDelayNoDrain(t *testing.T) {
 		within(t, "its duration", time.Since(began), 0, 10*time.Second)
 	})
 }
+
+func TestPastFlakinessDoesNotShieldBadMessagesForEver(t *testing.T) {
+	withWebhook(t, streams.Policy{}, func(_ *testing.T, s *site, r *refuser) {
+		s.put("t", "bad", 2)
+		r.refuse(everything)
+		s.queue = 1
+		s.put("t", "good", 1)
+		pass(10 * time.Second)
+		r.refuse(nil)
+		for range 5 {
+			pass(2 * time.Minute)
+			s.put("t", "good", 1)
+		}
+		r.require(s, time.Minute, 6, 2)
+	})
+}

@@ -28,7 +28,7 @@ type experiment struct {
 	repeats      int
 	codes        map[int]int // of those, by SuspectError.Code
 	passedProbes int         // since the repeats began
-	unconfirmed  bool        // an earlier series of repeats has found no second witness
+	unconfirmed  time.Time   // cleanSince of the last series of repeats that has found no second witness, or zero
 	direct       bool        // a witness has got through after the first failure
 	sweep
 }
@@ -101,7 +101,7 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	s := t.State.search
 	if t.began.Sub(previous) > 2*(evidenceAge+RetryAfter(x.refusal)) { // an outage lies between the witnesses and now
-		x.phase, x.direct, x.unconfirmed = seeking, false, false
+		x.phase, x.direct, x.unconfirmed = seeking, false, time.Time{}
 	}
 	// The first refusal with a code may have begun an outage, so earlier witnesses do not count for that code.
 	codeSince := s.codes[f.code]
@@ -193,7 +193,7 @@ func (t *Transfer) hasSecondWitness(x *experiment, h codeHistory) bool {
 	case x.contested(h):
 		return x.passedProbes >= contestedProbes
 	}
-	return t.witnessed || x.unconfirmed && t.ofAllTopics().history(x.refusal.Code).passedAt.Before(x.since)
+	return t.witnessed || t.ofAllTopics().history(x.refusal.Code).passedAt.Before(x.unconfirmed)
 }
 
 // nextRepeat reports whether the message must fail more often, and after what pause.
@@ -217,8 +217,8 @@ func (t *Transfer) endSweep(x *experiment) error {
 	if x.phase != confirming {
 		return t.waitForOthers(x)
 	}
-	if x.failures > x.failedBefore || t.mayBeOutage(x) {
-		x.phase, x.unconfirmed, x.direct, t.State.search.cover = seeking, true, false, cover{}
+	if x.failures > x.failedBefore || !t.caps.Probes || t.mayBeOutage(x) {
+		x.phase, x.unconfirmed, x.direct, t.State.search.cover = seeking, x.cleanSince, false, cover{}
 		return t.waitForOthers(x)
 	}
 	x.phase = confirmed
