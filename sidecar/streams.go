@@ -13,7 +13,7 @@ func (s *Sidecar) openStreams(o Options, sp *spool.Spool) (err error) {
 	}
 	s.streams, err = streams.New(streams.Options{
 		Settings: o.Streams, Spool: sp, Dir: o.Dir, FS: o.FS, Logger: o.Logger,
-		Delayed: s.pendingDelays, Peers: peers,
+		Delayed: s.pendingDelays, Peers: peers, BeforeDrop: s.edge.SaveAcknowledged,
 		Readers: func(topic string) []string {
 			if s.lanes == nil { // the engine recovers; lanes make their cursors before anything runs
 				return nil

@@ -88,6 +88,14 @@ func Open(o Options) (*Edge, error) {
 	return e, nil
 }
 
+// SaveAcknowledged makes durable what the upstreams have acknowledged of some queues. A failure is only logged.
+func (e *Edge) SaveAcknowledged(queues []*spool.Queue) {
+	for _, q := range queues {
+		e.table.StageLanded(q.Topic(), int(q.ID()))
+	}
+	e.table.SavePositions()
+}
+
 // boundedSent cuts what a note says may have been sent to what there was to send.
 func (e *Edge) boundedSent(n *forward.Note) int64 {
 	if !n.Source.Spooled() || e.o.Spool.Dispatched() < e.opened {

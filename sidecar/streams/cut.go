@@ -8,10 +8,18 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/storage/commit"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // A cut says for some queues before which offset their messages are to be given up.
 type cut map[*account]int64
+
+func (c cut) queues() (all []*spool.Queue) {
+	for a := range c {
+		all = append(all, a.queue)
+	}
+	return all
+}
 
 // cutAtOnce bounds the messages of a cut of the oldest, so that nobody waits long for one.
 const cutAtOnce = 1 << 20
@@ -20,6 +28,7 @@ const cutAtOnce = 1 << 20
 // line, and what a power cut after each leaves:
 //
 //	log flushed                all messages, no gap
+//	acknowledgements saved     the same
 //	gaps and floors written    the gaps; a start moves the cursors to the floors
 //	cursors moved              the same; the spool deletes only what they have durably passed
 func (t *Table) giveUp(c cut, cause Cause) error {
@@ -29,6 +38,9 @@ func (t *Table) giveUp(c cut, cause Cause) error {
 	}
 	if err := commit.Barrier(context.Background(), t.spool); err != nil {
 		return err
+	}
+	if t.o.BeforeDrop != nil {
+		t.o.BeforeDrop(c.queues())
 	}
 	known := len(t.ledger.read().waiting())
 	err := t.ledger.write(func(b *book) {

@@ -32,6 +32,8 @@ type Options struct {
 	// Delayed (may be nil) sums up the messages of matching topics that wait in the engine's timer.
 	// It must not wait for the disk or for a caller of the Table.
 	Delayed func(match func(topic string) bool) delay.Pending
+	// BeforeDrop (may be nil) is called before the floors of queues rise. It must not wait for a caller of the Table.
+	BeforeDrop func([]*spool.Queue)
 	// Peers (may be nil) returns the settings of the other replicas, or that they are still awaited.
 	// Policies then drop only what a majority would. It must not block.
 	Peers  func() (peers []Settings, waiting bool)

@@ -47,15 +47,16 @@ func TestMain(m *testing.M) {
 var regressionSeeds = map[string][]int{
 	"sluice":           {1027, 1031, 86014},
 	"kafka":            {86, 94, 102, 137, 1035, 88574},
-	"kafka-switching":  {29},
+	"kafka-switching":  {29, 88557},
 	"apache":           {4023, 86017, 87090, 87112},
+	"jetstream":        {88651},
 	"jetstream-atomic": {4005, 4011, 20180},
 	"mqtt311":          {1008, 7071, 58111},
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
-	"http-input":       {11, 1007},
+	"http-input":       {11, 1007, 88507, 88572},
 	"refusing-mqtt311": {85035},
-	"refusing-webhook": {84007},
+	"refusing-webhook": {84007, 88044},
 }
 
 func seedsOf(k kind) (list []int) {

@@ -75,7 +75,6 @@ func (t *Transfer) checkDoubt(r *request, response *Response) {
 		case idChanged, !remembered && (!followsDuplicate || slots[i].Status != Stored):
 			st.ReportDuplicates(from, CauseWindow)
 		case slots[i].Status == Stored && (followsDuplicate || from < st.inherited): // earlier attempts ended here
-			st.keepPublished()
 			st.endDoubt(from, r.caps.Now)
 		}
 	}
@@ -88,8 +87,11 @@ func (t *Transfer) checkDoubt(r *request, response *Response) {
 	st.since.Sequence = min(st.since.Sequence, r.caps.Now.Sequence) // a receiver that has lost messages reuses sequences
 }
 
-// endDoubt records that no message from an offset on was stored before now.
-func (s *State) endDoubt(from int64, now Stamp) { s.Sent, s.inherited, s.since = from, 0, now }
+// endDoubt records that no message from an offset on was stored before now. Requests that are still in the network may yet be.
+func (s *State) endDoubt(from int64, now Stamp) {
+	s.keepPublished()
+	s.Sent, s.inherited, s.since = from, 0, now
+}
 
 // ResentTo returns the offset before which messages may have been sent to a DedupID receiver.
 func (s *State) ResentTo() int64 { return max(s.Sent, DecodePosition(s.Stream).Published) }

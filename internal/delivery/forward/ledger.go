@@ -172,7 +172,10 @@ func (l *Ledger) allStates() iter.Seq[*State] {
 func (l *Ledger) StageExact() {
 	for s := range l.allStates() {
 		s.lock()
-		if staged := s.record.staged; staged != (packed{}) && staged.unpack(s.Source.Topic).Note != s.Note {
+		l.table.mu.Lock()
+		staged := s.record.staged
+		l.table.mu.Unlock()
+		if staged != (packed{}) && staged.unpack(s.Source.Topic).Note != s.Note {
 			s.stage(0)
 		}
 		s.unlock()

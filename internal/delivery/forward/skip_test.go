@@ -102,3 +102,36 @@ func TestMessagesThatWentElsewhereAreNoLossAfterAReturn(t *testing.T) {
 		})
 	}
 }
+
+func TestLossBelowDroppedMessagesIsFoundAfterACrash(t *testing.T) {
+	keeper := &savedNote{note: Note{Sent: 1024, Landed: 25, Site: Site{Broker: "core", Boot: 1}}}
+	l := NewLedger(LedgerOptions{Keeper: keeper, Notes: []Note{keeper.note}})
+	l.WithState(Source{}, func(s *State) { s.Landed = 54 })
+	l.WithState(Source{}, func(*State) { // as during a request
+		l.table.StageLanded("", 0)
+		l.SavePositions()
+	})
+
+	for stored, wantLoss := range map[int64]bool{49: true, 54: false} {
+		NewLedger(LedgerOptions{Notes: []Note{keeper.note}}).WithState(Source{}, func(s *State) {
+			lost := s.checkLoss(&Cursor{Next: stored, Boot: 2})
+			if lost != wantLoss {
+				t.Errorf("with %d stored, reports a loss: %t", stored, lost)
+			}
+		})
+	}
+}
+
+func TestLateRequestsAreReportedWhenTheReceiverChanges(t *testing.T) {
+	for _, cause := range []Cause{CauseRerouted, CauseFailover} {
+		l := NewLedger(LedgerOptions{Notes: []Note{{Acked: 10, Sent: 30}}})
+		l.WithState(Source{}, func(s *State) {
+			s.endDoubt(15, Stamp{})
+			s.ReportDuplicates(15, cause)
+		})
+		ranges := l.withRanges(Stats{}).Ranges
+		if len(ranges) != 1 || ranges[0].From != 15 || ranges[0].To != 30 {
+			t.Errorf("%s: reported %+v, want [15, 30)", cause, ranges)
+		}
+	}
+}

@@ -63,6 +63,8 @@ func (k *skipped) correct(slot *Slot) {
 // unknown outcome have been reported, and stored ones go again only to another receiver.
 func (s *State) unreportedTo(cause Cause) int64 {
 	switch k := s.skipped(); {
+	case k == nil && (cause == CauseRerouted || cause == CauseFailover): // a late request may still reach the old receiver
+		return s.ResentTo()
 	case k == nil:
 		return s.Sent
 	case cause == CauseUnanswered:

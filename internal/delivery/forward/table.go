@@ -45,7 +45,7 @@ type section struct {
 type record struct {
 	live    weak.Pointer[State]
 	current packed
-	staged  packed // only its Note counts; zero until the first save. Changing it also needs the State's lock
+	staged  packed // only its Note counts; zero until the first save
 }
 
 // A rowID names the note of a record, or without one the ranges of a section.
@@ -146,6 +146,35 @@ func (t *Table) SavePositions() {
 	t.deferred = map[rowID]bool{} // an emptied map keeps its memory
 	t.mu.Unlock()
 	t.flush()
+}
+
+// StageLanded leaves for SavePositions how far the receivers' cursors of a local queue have come. After a crash the spool
+// usually shows that, but not below messages that a stream has dropped.
+func (t *Table) StageLanded(topic string, queue int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.sections {
+		for _, r := range s.records[topic] {
+			if r.stageLanded(topic, queue) {
+				t.deferred[rowID{s, topic, r}] = true
+			}
+		}
+	}
+}
+
+// stageLanded changes nothing else, because the staged note of a locked source may be newer than the current one.
+func (r *record) stageLanded(topic string, queue int) (changed bool) {
+	now := r.current.unpack(topic)
+	if now.Source.Queue != queue || r.staged == (packed{}) {
+		return false
+	}
+	staged := r.staged.unpack(topic)
+	if now.Landed <= staged.Landed || staged.LostTo > 0 || destinationHash(now.Note) != destinationHash(staged.Note) {
+		return false
+	}
+	staged.Landed = now.Landed
+	r.staged = pack(staged)
+	return true
 }
 
 func (t *Table) saveDue(save func(Rows) error) error {
