@@ -111,9 +111,19 @@ func (s *Set) apply(to Settings, rollBack bool) {
 		}
 	})
 	next := s.newPlan(old, rules, to, handovers)
+	existing := map[laneKey]bool{} // now, because a producer may create cursors for the new plan
+	for c := range s.cursors() {
+		existing[laneKey{c.Name(), c.Queue().Topic()}] = true
+	}
 	s.plan.Store(next)
 	// Queues made since planHandovers still got cursors under the old names. From now on none does.
-	if err := s.handOver(s.extendHandovers(handovers, rules, to.Upstreams)); err != nil {
+	handovers = s.extendHandovers(handovers, rules, to.Upstreams)
+	for _, h := range handovers {
+		for _, c := range h.cursors {
+			existing[laneKey{h.to, c.Queue().Topic()}] = true
+		}
+	}
+	if err := s.handOver(handovers); err != nil {
 		s.o.Logger.Error("cannot hand a backlog over; it stays under the old name", "err", err)
 	}
 	for name, sched := range old.schedulers {
@@ -121,7 +131,7 @@ func (s *Set) apply(to Settings, rollBack bool) {
 			sched.retire()
 		}
 	}
-	s.dropLanes(s.reroute(next), rollBack)
+	s.dropLanes(s.reroute(next, existing), rollBack)
 	// After a crash, only a route's current failover upstreams report the messages that its cursor repeats.
 	if before := old.rules.failovers(); len(before) > 0 && !slices.Equal(before, rules.failovers()) {
 		_ = s.spool.SaveCursors() // the spool reports a failed save and retries it
@@ -209,12 +219,9 @@ func (s *Set) deliveries(name string) *forward.Ledger {
 	return (*forward.Ledger)(s.o.Ledger(name))
 }
 
-// reroute gives all lanes their routes under a new plan, and returns those that have lost theirs.
-func (s *Set) reroute(next *plan) (dropped []*lane) {
-	existing := map[laneKey]bool{}
-	for c := range s.cursors() {
-		existing[laneKey{c.Name(), c.Queue().Topic()}] = true
-	}
+// reroute gives all lanes their routes under a new plan, and returns those that have lost theirs. existing has the
+// lanes whose cursors are older than the plan.
+func (s *Set) reroute(next *plan, existing map[laneKey]bool) (dropped []*lane) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var begun []laneKey
@@ -261,7 +268,10 @@ func (s *Set) dropLanes(dropped []*lane, rollBack bool) {
 		var cursors []*spool.Cursor
 		var backlog int64
 		for _, f := range forwarders {
-			if c := cursorOf(f.queue, l.upstream); c != nil {
+			f.lock() // a plan under the old route would create a removed cursor again
+			c := cursorOf(f.queue, l.upstream)
+			f.unlock()
+			if c != nil {
 				cursors, backlog = append(cursors, c), backlog+before(c)
 			}
 		}

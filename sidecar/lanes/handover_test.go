@@ -286,3 +286,26 @@ func TestTransferBetweenLanesWithTheSameFilter(t *testing.T) {
 		})
 	}
 }
+
+func TestRollBackDuringAPlanLeavesNoOrphan(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		before := Settings{s.settings.Rules, maps.Clone(s.settings.Upstreams)}
+		s.start()
+		s.put("t", "", 1)
+		s.add("added")
+		s.settings.Rules = append(s.settings.Rules, Rule{Topics: []string{"*"}, Upstream: "added"})
+		s.reload()
+		s.drained()
+
+		f := s.forwarder("added", s.spool.Queue("t", 0))
+		f.lock()
+		f.followLocked(f.lane.route.Load())
+		go s.RollBack(before)
+		pass(time.Minute)
+		err := f.prepareLocked(t.Context())
+		f.unlock()
+		s.must(err)
+		pass(time.Minute)
+		s.wantOrphans("[]")
+	})
+}
