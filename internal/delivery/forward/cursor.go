@@ -90,10 +90,11 @@ func (t *Transfer) Leave(ctx context.Context, to Site, c *Cursor, read ReadCurso
 // loseBehindCursor records that the receiver has lost the messages from an offset on, although its cursor, if it
 // has one, may still cover them. They may belong to an earlier epoch.
 func (s *State) loseBehindCursor(from int64) {
-	if from >= max(s.Acked, s.First) {
+	began := max(s.First, s.Site.First) // a loss of the whole cursor has moved Acked below that
+	if from >= max(s.Acked, began) {
 		return
 	}
-	s.First, s.Sent = min(s.First, from), max(s.Sent, s.First)
+	s.First, s.Sent = min(s.First, from), max(s.Sent, began)
 	s.LostElsewhere = s.LostElsewhere || s.Site != Site{} && s.ledger.Repairs()
 	s.lose(from)
 }

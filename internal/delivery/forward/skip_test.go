@@ -135,3 +135,15 @@ func TestLateRequestsAreReportedWhenTheReceiverChanges(t *testing.T) {
 		}
 	}
 }
+
+func TestLossFromBeforeACursorIsAddedToTheCursorsOwn(t *testing.T) {
+	l := NewLedger(LedgerOptions{Notes: []Note{{Acked: 180, Sent: 180, Landed: 180, Site: Site{Broker: "kafka", First: 172}}}})
+	l.OnLoss(func(Source) {})
+	l.WithState(Source{}, func(s *State) {
+		s.checkLoss(&Cursor{})
+		s.loseBehindCursor(145)
+		if s.LostFrom != 145 || s.LostTo != 180 {
+			t.Errorf("lost [%d, %d), want [145, 180)", s.LostFrom, s.LostTo)
+		}
+	})
+}
