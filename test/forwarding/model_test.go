@@ -50,7 +50,7 @@ var regressionSeeds = map[string][]int{
 	"kafka-switching":  {29, 88557, 88678, 88690},
 	"apache":           {4023, 86017, 87090, 87112},
 	"jetstream":        {88651},
-	"jetstream-atomic": {4005, 4011, 20180},
+	"jetstream-atomic": {4005, 4011, 20180, 88584},
 	"mqtt311":          {1008, 7071, 58111},
 	"webhook":          {20085},
 	"webhook-lines":    {20102},

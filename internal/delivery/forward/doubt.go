@@ -75,6 +75,7 @@ func (t *Transfer) checkDoubt(r *request, response *Response) {
 		case idChanged, !remembered && (!followsDuplicate || slots[i].Status != Stored):
 			st.ReportDuplicates(from, CauseWindow)
 		case slots[i].Status == Stored && (followsDuplicate || from < st.inherited): // earlier attempts ended here
+			st.keepPublished()
 			st.endDoubt(from, r.caps.Now)
 		}
 	}
@@ -89,7 +90,7 @@ func (t *Transfer) checkDoubt(r *request, response *Response) {
 
 // endDoubt records that no message from an offset on was stored before now. Requests that are still in the network may yet be.
 func (s *State) endDoubt(from int64, now Stamp) {
-	s.keepPublished()
+	s.LateTo = max(s.LateTo, s.Sent)
 	s.Sent, s.inherited, s.since = from, 0, now
 }
 

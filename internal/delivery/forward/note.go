@@ -18,6 +18,8 @@ type Note struct {
 	Alias   string `json:"alias,omitempty"`   // former name of the upstream, by which brokers know the source
 	First   int64  `json:"first"`             // first offset sent in this epoch
 	Sent    int64  `json:"sent"`              // no message from here on has been sent
+	// LateTo, unless it is 0, is an earlier Sent. The receiver lacked those messages, but they may still be in the network.
+	LateTo int64 `json:"late_to,omitempty"`
 
 	Acked       int64 `json:"acked"`       // offset after the last acknowledged message
 	Fingerprint int64 `json:"fingerprint"` // of that message

@@ -64,7 +64,7 @@ func (k *skipped) correct(slot *Slot) {
 func (s *State) unreportedTo(cause Cause) int64 {
 	switch k := s.skipped(); {
 	case k == nil && (cause == CauseRerouted || cause == CauseFailover): // a late request may still reach the old receiver
-		return s.ResentTo()
+		return max(s.Sent, s.LateTo)
 	case k == nil:
 		return s.Sent
 	case cause == CauseUnanswered:

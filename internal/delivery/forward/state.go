@@ -130,6 +130,9 @@ func (s *State) stage(sent int64) {
 // acknowledgeTo records that the messages before end are upstream. fingerprint is that of the last.
 func (s *State) acknowledgeTo(end, fingerprint int64) {
 	s.AckedBelow = 0
+	if end >= s.LateTo {
+		s.LateTo = 0
+	}
 	if end > s.Acked {
 		s.Acked, s.Fingerprint, s.Sent = end, fingerprint, max(s.Sent, end)
 	}

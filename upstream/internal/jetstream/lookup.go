@@ -118,11 +118,13 @@ func (l *lookup) subjectIsKept() bool {
 }
 
 // scan reads the subject until all messages are found or the stream ends. A read can take a round trip, during
-// which the queue waits, so scan gives up after maxOptionalTime if recall covers the messages.
+// which the queue waits, so scan gives up after maxOptionalTime if recall covers the messages. A scan that can prove
+// no absence also gives up if recall covers all that it has yet to read, such as what other queues have just sent.
 func (l *lookup) scan(recall forward.Recall) error {
 	var ahead readAhead
+	var reached forward.Stamp
 	for next, began := l.sequence+1, time.Now(); next <= l.end && l.missing > 0; {
-		if time.Since(began) > maxOptionalTime && (l.remembered || recall.Covers(l.found.since)) {
+		if time.Since(began) > maxOptionalTime && (l.remembered || recall.Covers(l.found.since) || !l.exact && recall.Covers(reached)) {
 			return errReadLimit
 		}
 		first, err := l.read(readKey{from: next})
@@ -144,7 +146,7 @@ func (l *lookup) scan(recall forward.Recall) error {
 		if l.missing > 0 {
 			ahead.after(l, first, next)
 		}
-		next = last.sequence + 1
+		next, reached = last.sequence+1, forward.Stamp{Sequence: last.sequence, Time: last.time}
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -48,4 +49,31 @@ func TestNATSLookupIsShortOnlyWhileTheStreamRemembersTheIDs(t *testing.T) {
 			time.Sleep(time.Second) // for the last write
 		})
 	}
+}
+
+func TestNATSLookupThatCanProveNothingSkipsRecentMessages(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		c := newLookupScene(t, func(config *natsjs.StreamConfig) { config.AllowAtomicPublish = true })
+		time.Sleep(time.Hour)
+		for i := 100; i < 180; i += 2 {
+			forwardAll(t, c.s, orders(1, spooled(i, i+2)), 2)
+		}
+		loseAcks(t, c.s, orders(0, spooled(1, 3)))
+		c.stop()
+		ledger := c.store.Open("north")
+		ledger.WithState(forward.Source{Topic: "orders"}, func(s *forward.State) {
+			position := forward.DecodePosition(s.Stream)
+			position.Published = 3
+			s.Stream = position.Encode()
+		})
+		c.s, c.stop = startSender(t, c.j, Options{Stream: "EDGE", Network: distantNetwork{c.j.Network()}}, ledger)
+		began := time.Now()
+		sendAll(t, c.s, spooled(1, 3))
+		if time.Since(began) > 3*maxOptionalTime {
+			t.Errorf("the resend took %s", time.Since(began))
+		}
+		c.want(83, "")
+		c.stop()
+		time.Sleep(time.Second) // for the last write
+	})
 }
