@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"path/filepath"
@@ -131,7 +132,8 @@ func (s *Set) apply(to Settings, rollBack bool) {
 			sched.retire()
 		}
 	}
-	s.dropLanes(s.reroute(next, existing), rollBack)
+	s.reroute(next, existing)
+	s.dropLanes(old, rollBack)
 	// After a crash, only a route's current failover upstreams report the messages that its cursor repeats.
 	if before := old.rules.failovers(); len(before) > 0 && !slices.Equal(before, rules.failovers()) {
 		_ = s.spool.SaveCursors() // the spool reports a failed save and retries it
@@ -219,9 +221,8 @@ func (s *Set) deliveries(name string) *forward.Ledger {
 	return (*forward.Ledger)(s.o.Ledger(name))
 }
 
-// reroute gives all lanes their routes under a new plan, and returns those that have lost theirs. existing has the
-// lanes whose cursors are older than the plan.
-func (s *Set) reroute(next *plan, existing map[laneKey]bool) (dropped []*lane) {
+// reroute gives all lanes their routes under a new plan. existing has the lanes whose cursors are older than the plan.
+func (s *Set) reroute(next *plan, existing map[laneKey]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var begun []laneKey
@@ -236,8 +237,6 @@ func (s *Set) reroute(next *plan, existing map[laneKey]bool) (dropped []*lane) {
 		if r != nil {
 			delete(s.retiring, key)
 			l.added = l.added || old == nil
-		} else if old != nil {
-			dropped = append(dropped, l)
 		}
 	}
 	s.known, s.applying = 0, false
@@ -254,35 +253,45 @@ func (s *Set) reroute(next *plan, existing map[laneKey]bool) (dropped []*lane) {
 			l.added = false
 		}
 	}
-	return dropped
+}
+
+// cursorsWithoutRule returns the cursors that have had a rule in an old plan. Those of a queue that was made while the new plan
+// was applied have no forwarder.
+func (s *Set) cursorsWithoutRule(old *plan) map[laneKey][]*spool.Cursor {
+	found := map[laneKey][]*spool.Cursor{}
+	for c := range s.cursors() {
+		key := laneKey{c.Name(), c.Queue().Topic()}
+		if old.rules.join(key.upstream, key.topic) && !s.plan.Load().rules.join(key.upstream, key.topic) {
+			found[key] = append(found[key], c)
+		}
+	}
+	return found
 }
 
 // dropLanes decides about the cursors of lanes that have lost their rule. Such a cursor would retain all
 // future messages, but it is removed only where that loses none.
-func (s *Set) dropLanes(dropped []*lane, rollBack bool) {
+func (s *Set) dropLanes(old *plan, rollBack bool) {
 	undone := map[string][]*spool.Cursor{}
-	for _, l := range dropped {
+	for l, cursors := range s.cursorsWithoutRule(old) {
 		s.mu.Lock()
-		added, forwarders := l.added, l.forwarders
+		former := cmp.Or(s.lanes[l], &lane{added: true})
+		added, forwarders := former.added, former.forwarders
 		s.mu.Unlock()
-		var cursors []*spool.Cursor
-		var backlog int64
 		for _, f := range forwarders {
 			f.lock() // a plan under the old route would create a removed cursor again
-			c := cursorOf(f.queue, l.upstream)
 			f.unlock()
-			if c != nil {
-				cursors, backlog = append(cursors, c), backlog+before(c)
-			}
+		}
+		var backlog int64
+		for _, c := range cursors {
+			backlog += before(c)
 		}
 		switch r, othersForward := s.releaseOf(l.upstream), len(s.Readers(l.topic)) > 0; {
-		case cursors == nil:
 		case r.how == discarded:
-			s.retiring[l.laneKey] = r
+			s.retiring[l] = r
 		case rollBack && added && (othersForward || forward.Implicit(l.topic)):
 			undone[l.upstream] = append(undone[l.upstream], cursors...)
 		case forward.Implicit(l.topic), backlog == 0 && othersForward:
-			s.retiring[l.laneKey] = release{how: drained, when: time.Now().Add(graceTime)}
+			s.retiring[l] = release{how: drained, when: time.Now().Add(graceTime)}
 		}
 	}
 	for name, cursors := range undone {

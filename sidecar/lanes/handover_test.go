@@ -309,3 +309,22 @@ func TestRollBackDuringAPlanLeavesNoOrphan(t *testing.T) {
 		s.wantOrphans("[]")
 	})
 }
+
+func TestQueueThatIsMadeDuringARollBackLeavesNoOrphan(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		before := Settings{s.settings.Rules, maps.Clone(s.settings.Upstreams)}
+		s.start()
+		s.add("added").behave(silent)
+		s.settings.Rules = append(s.settings.Rules, Rule{Topics: []string{"*"}, Upstream: "added"})
+		s.reload()
+		s.put("t", "", 1)
+
+		go s.RollBack(before)
+		pass(drainPeriod / 2)
+		want(t, "readers while it waits for the batch", len(s.Readers("new")), 2)
+		_, err := s.spool.Cursor("added", s.spool.Queue("new", 0), 0)
+		s.must(err)
+		pass(time.Minute)
+		s.wantOrphans("[]")
+	})
+}
