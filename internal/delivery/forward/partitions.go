@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -84,6 +85,7 @@ func (s *State) dropPartitions() {
 	s.ledger.tails.mu.Lock()
 	defer s.ledger.tails.mu.Unlock()
 	delete(s.ledger.tails.partitions, s.Source)
+	delete(s.ledger.tails.unsaved, s.Source)
 }
 
 // StoredInPartitions records where the messages in [from, to) are stored.
@@ -127,6 +129,15 @@ func (s *State) LostInPartitions() bool {
 	return p != nil && p.lostFrom != noLoss
 }
 
+// AwaitOthersLosses gives other sources time to save their losses, unless this one has a loss too. Its records could fill the
+// place of theirs, and a power cut would then leave no trace of those.
+func (s *State) AwaitOthersLosses(ctx context.Context) {
+	const maxWait = 5 * time.Second
+	for !s.LostInPartitions() && s.ledger.tails.unsavedWithin(maxWait) && ctx.Err() == nil {
+		wake.Sleep(ctx, cutRetry)
+	}
+}
+
 // applyPartitionLoss has the lost messages sent again. It follows the check of the source's cursor: if that still
 // covers them, they need a new epoch. They may also belong to an earlier one.
 func (s *State) applyPartitionLoss() {
@@ -138,6 +149,7 @@ func (s *State) applyPartitionLoss() {
 	p.lostFrom, s.Offsets = noLoss, p.encode(&s.ledger.tails)
 	s.forgetOutcomes() // the loss may concern only messages that are stored but not accepted yet
 	s.loseBehindCursor(from)
+	s.ledger.tails.saved(s.Source)
 }
 
 // loadPartitions watches the positions in the ledger's notes. It must precede the first record of any source, which

@@ -70,10 +70,13 @@ type Tails struct {
 	tails      map[LogID]*Tail
 	cuts       map[Source][]cut
 	partitions map[Source]*partitionPositions
+	unsaved    map[Source]bool // a crash would forget a cut of theirs
+	cutAt      time.Time       // of the last cut
 }
 
 func (t *Tails) init() {
 	t.wake, t.tails, t.cuts, t.partitions = wake.NewSignal(), map[LogID]*Tail{}, map[Source][]cut{}, map[Source]*partitionPositions{}
+	t.unsaved = map[Source]bool{}
 }
 
 // Losses counts the losses that have been found in any log.
@@ -168,8 +171,10 @@ func (l *Ledger) Observe(log LogID, before *Tail, stated LogEnd) (lost bool) {
 		}
 		tail.End, tail.unanswered, tail.lastCut = stated.End, 0, &cut{log, from}
 		t.losses.Add(1)
+		t.cutAt = time.Now()
 		for _, source := range tail.sources {
 			t.cuts[source] = append(t.cuts[source], *tail.lastCut)
+			t.unsaved[source] = true
 		}
 		t.wake.Notify()
 	})
@@ -227,6 +232,25 @@ func (s *State) applyCuts(sent int64) {
 	if partitions != nil {
 		partitions.cut(cuts)
 	}
+	if len(cuts) > 0 && (partitions == nil || partitions.lostFrom == noLoss) {
+		t.saved(s.Source)
+	}
+}
+
+// saved records that the cuts which a source has applied are durable, or mean nothing for it.
+func (t *Tails) saved(source Source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.cuts[source]) == 0 {
+		delete(t.unsaved, source)
+	}
+}
+
+// unsavedWithin reports whether a source has yet to save a cut, and the last one is more recent than d.
+func (t *Tails) unsavedWithin(d time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.unsaved) > 0 && time.Since(t.cutAt) < d
 }
 
 // applyIdleCuts applies the cuts of the sources that are not locked, and reports whether any remain.

@@ -376,3 +376,24 @@ func TestMarkerOfAnAbandonedTransactionHidesNoLoss(t *testing.T) {
 		}
 	})
 }
+
+func TestLossIsSavedBeforeAnotherQueueRefillsThePartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ms, notes := newRig(t), forwardtest.Spooled(0, 11), new(forwardtest.NoteStore)
+		r.CreateTopic("shared", 1, false)
+		d := r.startWith(notes.Open("edge"), Options{NoTransactions: true, Topic: "shared"})
+		deliver(t, d, ms[:10])
+		restore := r.BackUp()
+		deliver(t, d, ms[10:])
+		restore()
+		synctest.Wait()
+		_, err := d.Send(t.Context(), forward.Batch{Source: forward.Source{Topic: orders.Topic, Queue: 1}, Topic: orders.Topic, Messages: ms})
+		if err != nil {
+			t.Fatal(err)
+		}
+		saved, _ := notes.Open("edge").Note(orders)
+		if saved.LostFrom != 10 || saved.LostTo != 11 {
+			t.Errorf("the saved loss is [%d, %d), want [10, 11)", saved.LostFrom, saved.LostTo)
+		}
+	})
+}

@@ -59,6 +59,7 @@ func (r *request) checkEnds() error {
 		}
 	}
 	err := r.d.CheckLogs(r.ctx, due)
+	r.transfer.State.AwaitOthersLosses(r.ctx)
 	if err == nil && r.transfer.State.LostInPartitions() {
 		r.checkOtherPartitions()
 		return errLost
