@@ -50,6 +50,8 @@ type Note struct {
 	Target protocol.MessageQueue `json:"target,omitzero"`  // RocketMQ queue that was sent to last
 	Site   Site                  `json:"site,omitzero"`    // Sluice broker that was sent to last
 	Landed int64                 `json:"landed,omitempty"` // lower bound of the cursor there
+	// Uncommitted means that the last transaction at Site has failed, and may still be open.
+	Uncommitted bool `json:"uncommitted,omitempty"`
 	// ReturnedAt is the offset at which the source has come back to Site, after it had used another receiver.
 	ReturnedAt int64 `json:"returned_at,omitempty"`
 

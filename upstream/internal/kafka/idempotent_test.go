@@ -359,22 +359,27 @@ func TestTokenNeedsTLSOrAChoice(t *testing.T) {
 }
 
 func TestMarkerOfAnAbandonedTransactionHidesNoLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r, ms := newRig(t), forwardtest.Spooled(0, 11)
-		d := r.start(new(forwardtest.NoteStore), "")
-		r.sendFailing(d, ms[:10], kmsg.EndTxn, kerr.CoordinatorNotAvailable)
-		d = r.startWith(d.Ledger(), Options{NoTransactions: true})
-		deliver(t, d, ms[:10])
-		restore := r.BackUp()
-		deliver(t, d, ms[10:])
-		time.Sleep(2 * firstTransactionTimeout)
-		restore()
-		time.Sleep(2 * time.Minute)
-		n, _ := d.Ledger().Note(orders)
-		if n.LostFrom != 10 || n.LostTo != 11 {
-			t.Errorf("lost [%d, %d), want [10, 11)", n.LostFrom, n.LostTo)
-		}
-	})
+	for failing, code := range map[kmsg.Key]*kerr.Error{kmsg.Produce: kerr.NotEnoughReplicas, kmsg.EndTxn: kerr.CoordinatorNotAvailable} {
+		synctest.Test(t, func(t *testing.T) {
+			r, ms, other := newRig(t), forwardtest.Spooled(0, 1), forward.Source{Topic: orders.Topic, Queue: 1}
+			r.CreateTopic("shared", 1, false)
+			d := r.start(new(forwardtest.NoteStore), "shared")
+			r.sendFailing(d, ms, failing, code)
+			restore := r.BackUp()
+			d = r.startWith(d.Ledger(), Options{NoTransactions: true, Topic: "shared"})
+			_, err := d.Send(t.Context(), forward.Batch{Source: other, Topic: orders.Topic, Messages: ms})
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * firstTransactionTimeout)
+			restore()
+			time.Sleep(2 * time.Minute)
+			n, _ := d.Ledger().Note(other)
+			if n.LostTo != 1 {
+				t.Errorf("after a failed %s, lost [%d, %d), want [0, 1)", failing.Name(), n.LostFrom, n.LostTo)
+			}
+		})
+	}
 }
 
 func TestLossIsSavedBeforeAnotherQueueRefillsThePartition(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/template"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -60,6 +61,9 @@ type Driver struct {
 	site        forward.Site
 	cluster     *cluster
 	cursors     cursors
+
+	aborting longlock.Attempt
+	aborted  atomic.Bool // see abortAbandoned
 
 	storedAtRetry uint64 // Stats.Stored at the last retry of transactions; only inspect uses it
 

@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -36,13 +35,14 @@ type publisher struct {
 	transfer      *forward.Transfer
 	source        *source
 	transactional bool
+	abortErr      error // see abortAbandoned
 
 	topicName, headers, record []byte // reused for each message
 }
 
 // Open implements forward.Driver.
 func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
-	return &publisher{d: d, ctx: ctx, transfer: t, source: d.source(t.Source)}
+	return &publisher{d: d, ctx: ctx, transfer: t, source: d.source(t.Source), abortErr: d.abortAbandoned(ctx)}
 }
 
 func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
@@ -57,23 +57,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 		p.d.fallBack(cause)
 		p.transactional = false
 	}
-	return forward.Caps{Dedup: forward.DedupNone}, p.abortLastTransaction()
-}
-
-// abortLastTransaction follows a switch to NoTransactions. A transaction that the source has left open would hold up consumers
-// until its timeout, and its markers could then take the offsets of lost records. A coordinator that refuses delays nothing.
-func (p *publisher) abortLastTransaction() error {
-	d, site := p.d, &p.transfer.State.Site
-	millis := d.transactionMillis.Load()
-	if !d.o.NoTransactions || site.Broker != siteName || time.Since(d.created).Milliseconds() >= int64(millis) {
-		return nil
-	}
-	last := producer{name: site.Cursor}
-	_, err := last.initialize(p.ctx, d.cluster, millis)
-	if isResponse(err) || isDefinite(err) {
-		return nil
-	}
-	return err
+	return forward.Caps{Dedup: forward.DedupNone}, p.abortErr
 }
 
 // resume opens the source's cursor unless the State has a valid one.

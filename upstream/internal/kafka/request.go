@@ -41,7 +41,9 @@ func (r *request) Send() (int, error) {
 		return len(r.slots), err
 	}
 	if r.transactional {
-		return len(r.slots), r.fallBackAfter(r.transact())
+		err := r.transact()
+		r.transfer.State.Uncommitted = err != nil
+		return len(r.slots), r.fallBackAfter(err)
 	}
 	if len(r.retry.unanswered) > 0 {
 		return len(r.slots), r.resend()
