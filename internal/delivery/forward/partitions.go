@@ -113,6 +113,12 @@ func (s *State) StoredInPartitions(cluster ClusterID, from, to int64, stored []R
 	if p.lostFrom == noLoss { // else only the old positions would show that loss after a crash
 		s.Offsets = p.encode(tails)
 	}
+	for _, r := range stored {
+		if tails.claim(r) { // either of the two may be the lost one
+			tail := tails.Get(r.Log)
+			s.ledger.Observe(r.Log, &tail, LogEnd{End: r.From})
+		}
+	}
 }
 
 func (p *partitionPositions) cut(cuts []cut) {

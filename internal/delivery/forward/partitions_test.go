@@ -54,3 +54,22 @@ func FuzzPartitions(f *testing.F) {
 		}
 	})
 }
+
+func TestOffsetThatIsAcknowledgedTwiceIsALoss(t *testing.T) {
+	cluster := ClusterID{URL: 1}
+	for second, wantLoss := range map[int64]bool{8: false, 9: true, 11: true, 12: false} {
+		l := NewLedger(LedgerOptions{Notes: []Note{{}, {Source: Source{Queue: 1}}}})
+		for queue, from := range []int64{10, second} {
+			l.WithState(Source{Queue: queue}, func(s *State) {
+				s.StoredInPartitions(cluster, 0, 2, []Records{{Log: cluster.Partition("t", 0), From: from, To: from + 2}})
+			})
+		}
+		for queue := range 2 {
+			l.WithState(Source{Queue: queue}, func(s *State) {
+				if s.LostInPartitions() != wantLoss {
+					t.Errorf("with two records at 10 and two at %d, queue %d has a loss: %t", second, queue, !wantLoss)
+				}
+			})
+		}
+	}
+}

@@ -48,10 +48,14 @@ type Tail struct {
 	CheckedAt time.Time // when it last stated it
 	Contact
 
-	unanswered int64 // messages with an unknown outcome since AckedAt
+	unanswered int64    // messages with an unknown outcome since AckedAt
+	recent     []extent // of a partition's last acknowledged records, since the last cut
 	lastCut    *cut
 	sources    []Source
 }
+
+// An extent is the offsets [from, to) of a log.
+type extent struct{ from, to int64 }
 
 // A cut says that a log may have lost the messages from one of its offsets on.
 type cut struct {
@@ -140,6 +144,17 @@ func (t *Tails) acknowledged(log LogID, end int64) {
 	t.update(log, func(tail *Tail) { tail.End, tail.AckedAt, tail.unanswered = max(tail.End, end), time.Now(), 0 })
 }
 
+// claim records the offsets of acknowledged records, and reports whether the log has just given one of them to another record.
+// Nothing else shows a loss between two requests that were in flight together.
+func (t *Tails) claim(r Records) (taken bool) {
+	t.update(r.Log, func(tail *Tail) {
+		taken = slices.ContainsFunc(tail.recent, func(e extent) bool { return e.from < r.To && r.From < e.to })
+		tail.recent = append(tail.recent, extent{r.From, r.To})
+		tail.recent = tail.recent[max(len(tail.recent)-2*len(tail.sources), 0):]
+	})
+	return taken
+}
+
 // Unanswered records that a log may have more messages than it has acknowledged.
 func (t *Tails) Unanswered(log LogID, messages int) {
 	t.update(log, func(tail *Tail) {
@@ -171,7 +186,7 @@ func (l *Ledger) Observe(log LogID, before *Tail, stated LogEnd) (lost bool) {
 		}
 		tail.End, tail.unanswered, tail.lastCut = stated.End, 0, &cut{log, from}
 		t.losses.Add(1)
-		t.cutAt = time.Now()
+		t.cutAt, tail.recent = time.Now(), nil
 		for _, source := range tail.sources {
 			t.cuts[source] = append(t.cuts[source], *tail.lastCut)
 			t.unsaved[source] = true

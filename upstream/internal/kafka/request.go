@@ -182,6 +182,9 @@ func (r *request) watch() {
 		}
 	}
 	r.transfer.State.StoredInPartitions(r.d.clusterID(), r.slots[0].Offset, r.end(), stored)
+	if r.transfer.State.LostInPartitions() {
+		r.d.AuditNow()
+	}
 }
 
 // earliestClock is before any date that a host with a set clock can have.
