@@ -402,3 +402,25 @@ func TestLossIsSavedBeforeAnotherQueueRefillsThePartition(t *testing.T) {
 		}
 	})
 }
+
+func TestProducerIDOfARestoredClusterIsNotUsedTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		d, restore := r.startIdempotent(), r.BackUp()
+		var batches [2]batch
+		for i := range batches {
+			err := d.session().sequences.lend(t.Context(), d.cluster, &batches[i])
+			if err != nil {
+				t.Fatal(err)
+			}
+			if i == 0 {
+				restore()
+				synctest.Wait()
+				d.session().losses++ // begins a new session, as a loss does
+			}
+		}
+		if batches[0].sequence.producerID == batches[1].sequence.producerID {
+			t.Error("two batches of a partition have the same producer id")
+		}
+	})
+}

@@ -51,7 +51,11 @@ func (d *Driver) session() *session {
 	defer d.mu.Unlock()
 	s, _ := d.Ledger().DriverState.Load().(*session)
 	if losses := d.Ledger().Tails().Losses(); s == nil || s.destination != d.destination || s.losses != losses {
-		s = &session{destination: d.destination, losses: losses, retries: map[forward.Source]*retry{}}
+		given := new(sync.Map)
+		if s != nil && s.destination == d.destination {
+			given = s.sequences.given
+		}
+		s = &session{destination: d.destination, losses: losses, sequences: sequences{given: given}, retries: map[forward.Source]*retry{}}
 		d.Ledger().DriverState.Store(s)
 	}
 	return s

@@ -23,6 +23,7 @@ type sequence struct {
 // share the producer ids, so an edge has only as many as it has had unanswered batches in one partition.
 type sequences struct {
 	adding longlock.Attempt // held while a producer id is requested
+	given  *sync.Map        // has the producer ids that the destination has given to any session
 
 	mu        sync.Mutex
 	producers []sequence
@@ -70,6 +71,11 @@ func (s *sequences) addProducer(ctx context.Context, c *cluster) error {
 	}
 	if err != nil {
 		return fmt.Errorf("cannot get a producer id: %w", err)
+	}
+	// A restored cluster gives out ids again, and would take one batch with such an id for a repeat of another.
+	_, repeated := s.given.LoadOrStore(response.ProducerID, true)
+	if repeated {
+		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
