@@ -354,3 +354,19 @@ func TestPastFlakinessDoesNotShieldBadMessagesForEver(t *testing.T) {
 		r.require(s, time.Minute, 6, 2)
 	})
 }
+
+func TestOutageAfterAVerdictAtAFlakyServerBlamesNoOvertakenMessage(t *testing.T) {
+	withWebhook(t, streams.Policy{}, func(_ *testing.T, s *site, r *refuser) {
+		r.refuse(func([]byte) bool { return r.requests <= 2 })
+		s.put("t", "good", 1)
+		r.require(s, time.Minute, 1, 0)
+		r.refuse(func(body []byte) bool {
+			return bytes.HasSuffix(body, []byte("~2~")) || s.letters.Status().Messages > 0
+		})
+		s.accept("t", "bad", 1)
+		s.put("t", "good", 20)
+		pass(5 * time.Minute)
+		r.refuse(nil)
+		r.require(s, time.Minute, 21, 1)
+	})
+}

@@ -48,6 +48,7 @@ var regressionSeeds = map[string][]int{
 	"sluice":           {1027, 1031, 86014},
 	"kafka":            {86, 94, 102, 137, 1035, 88574},
 	"kafka-switching":  {29, 88557, 88678, 88690, 90052, 90115, 91112, 92060},
+	"kafka-idempotent": {91048},
 	"apache":           {4023, 86017, 87090, 87112},
 	"jetstream":        {88651},
 	"jetstream-atomic": {4005, 4011, 20180, 88584},
@@ -55,7 +56,7 @@ var regressionSeeds = map[string][]int{
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
 	"http-input":       {11, 1007, 88507, 88572},
-	"refusing-mqtt311": {85035},
+	"refusing-mqtt311": {85035, 91060},
 	"refusing-webhook": {84007, 88044},
 }
 

@@ -115,7 +115,8 @@ func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	}
 	covered := x.offset < s.cover.to && time.Since(s.cover.at) < firstWitnessAge
 	inRun := s.rejected >= minRun || s.rejected > 0 && time.Since(s.cover.at) < burstTime
-	x.direct = x.direct || t.witnessed || s.cover.includes(x.offset) && (inRun || s.cover.by >= f.first)
+	trusted := t.evidence().history(f.code).repeats == 0 // at a flaky server, that a message was overtaken says nothing about it
+	x.direct = x.direct || t.witnessed || trusted && s.cover.includes(x.offset) && (inRun || s.cover.by >= f.first)
 	if x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()) {
 		x.phase, x.repeats, x.passedProbes = repeating, 0, 0
 		clear(x.codes)
