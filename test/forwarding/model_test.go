@@ -48,7 +48,7 @@ var regressionSeeds = map[string][]int{
 	"sluice":           {1027, 1031, 86014},
 	"kafka":            {86, 94, 102, 137, 1035, 88574},
 	"kafka-switching":  {29, 88557, 88678, 88690, 90052, 90115, 91112, 92060},
-	"kafka-idempotent": {91048},
+	"kafka-idempotent": {91048, 94140},
 	"apache":           {4023, 86017, 87090, 87112},
 	"jetstream":        {88651},
 	"jetstream-atomic": {4005, 4011, 20180, 88584},

@@ -424,3 +424,19 @@ func TestProducerIDOfARestoredClusterIsNotUsedTwice(t *testing.T) {
 		}
 	})
 }
+
+func TestRetryDoesNotOutlastARenameAndItsRollBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ms, all := newRig(t), forwardtest.Spooled(0, 5), func(forward.Source) bool { return true }
+		d, renamed := r.startIdempotent(), r.startIdempotent()
+		r.sendFailing(d, ms, kmsg.Produce, kerr.NotEnoughReplicas)
+		renamed.Ledger().Inherit(d.Ledger(), all)
+		r.sendFailing(renamed, ms, kmsg.Produce, kerr.NotEnoughReplicasAfterAppend)
+		d.Ledger().Inherit(renamed.Ledger(), all)
+		deliver(t, d, ms)
+		ranges := d.Stats().Ranges
+		if len(ranges) != 1 || ranges[0].From != 0 || ranges[0].To != 5 {
+			t.Errorf("%d records are stored and %+v is reported, want [0, 5)", len(r.Records(orders.Topic)), ranges)
+		}
+	})
+}

@@ -24,6 +24,7 @@ const (
 type session struct {
 	destination string
 	losses      uint64 // see forward.Tails.Losses
+	handovers   uint64 // see forward.Ledger.Handovers
 	sequences   sequences
 
 	mu      sync.Mutex
@@ -45,17 +46,21 @@ type sentMessage struct {
 }
 
 // session returns the current session. A cluster that has lost records needs a new one: its responses no longer hold,
-// and it may give out the same producer ids again.
+// and it may give out the same producer ids again. So does a ledger that has inherited sources: another may have sent their retries.
 func (d *Driver) session() *session {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s, _ := d.Ledger().DriverState.Load().(*session)
-	if losses := d.Ledger().Tails().Losses(); s == nil || s.destination != d.destination || s.losses != losses {
+	losses, handovers := d.Ledger().Tails().Losses(), d.Ledger().Handovers()
+	if s == nil || s.destination != d.destination || s.losses != losses || s.handovers != handovers {
 		given := new(sync.Map)
 		if s != nil && s.destination == d.destination {
 			given = s.sequences.given
 		}
-		s = &session{destination: d.destination, losses: losses, sequences: sequences{given: given}, retries: map[forward.Source]*retry{}}
+		s = &session{
+			destination: d.destination, losses: losses, handovers: handovers,
+			sequences: sequences{given: given}, retries: map[forward.Source]*retry{},
+		}
 		d.Ledger().DriverState.Store(s)
 	}
 	return s
