@@ -140,6 +140,9 @@ func TestEveryFieldOfANoteSurvivesPackingAndReopening(t *testing.T) {
 	want := fullNote()
 	e, _ := journaledEdge(t)
 	keep(e, want)
+	// keep hands the note over, which resolves a short end.
+	ledgerOf(e, "a").WithState(want.Source, func(s *forward.State) { s.ShortEnd = want.ShortEnd })
+	ledgerOf(e, "a").SavePositions()
 	for _, after := range []string{"packing", "a crash", "a stop"} {
 		runtime.GC()
 		if got, _ := ledgerOf(e, "a").Note(want.Source); got != want {
