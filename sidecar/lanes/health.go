@@ -92,7 +92,7 @@ func (r *retryState) condition(stallAfter time.Duration) condition {
 type outage struct {
 	retryState
 	probing   bool
-	urged     bool            // a queued entry may be
+	urged     bool            // some queued entry may have entry.urged set
 	queues    int             // that have failed
 	topics    map[string]bool // of those queues, up to witnesses
 	untriedAt time.Time       // retryAt for entries that may succeed where the others have failed

@@ -31,7 +31,7 @@ type book struct {
 }
 
 // A floor says that the messages of a queue before an offset are given up. It counts only while the
-// last of them is where it was in the log, or deleted: not for a topic or a store that was made anew.
+// last of them is where it was in the log, or deleted: not for a topic or a store that was recreated.
 type floor struct {
 	Offset int64 `json:"offset"`
 	Last   int64 `json:"last"`
