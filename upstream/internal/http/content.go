@@ -57,7 +57,7 @@ func (c *client) restore(call *call, m *message.Message) error {
 func rawType(m *message.Message) string {
 	declared, text := property(m, httpprops.ContentType), bytes.TrimSpace(m.Body)
 	switch {
-	case property(m, httpprops.ContentEncoding) != "", strings.Contains(declared, "protobuf"), !isText(m.Body),
+	case property(m, httpprops.ContentEncoding) != "", strings.Contains(declared, "protobuf"), !isLine(m),
 		httpforward.CheckHeaderValue(declared) != nil:
 		return ""
 	case !bytes.HasPrefix(text, []byte("{")) && !strings.Contains(declared, "json"):
@@ -66,6 +66,33 @@ func rawType(m *message.Message) string {
 		return ""
 	}
 	return typeLines
+}
+
+// isLine reports whether a body is text. Its source can vouch for one that is not valid UTF-8.
+func isLine(m *message.Message) bool {
+	if isText(m.Body) || property(m, "TAIL_PATH") != "" || property(m, "SYSLOG_FACILITY") != "" {
+		return true
+	}
+	return strings.HasPrefix(property(m, httpprops.ContentType), "text/") && bytes.IndexByte(m.Body, 0) < 0
+}
+
+// sharedType returns the media type of a batch once it has a further body of the type next, or "" if that cannot join it.
+func (c *client) sharedType(batch *call, body []byte, next string) string {
+	current := batch.header.Get("Content-Type")
+	switch {
+	case next == current, next == "":
+		return next
+	case httpapi.BeginsWithAction(batch.body), httpapi.BeginsWithAction(body): // one plain line fails a whole bulk request
+		return ""
+	case c.headers["Content-Type"] != nil, isPlain(current) && isPlain(next):
+		return typeText
+	}
+	return ""
+}
+
+// isPlain reports whether typeText also describes lines of a media type.
+func isPlain(mediaType string) bool {
+	return mediaType == typeLines || mediaType == "text/plain" || strings.EqualFold(mediaType, typeText)
 }
 
 // appendRaw appends a body as the next line, or lines, of a raw batch. Indented JSON is put on one line, because a

@@ -76,13 +76,52 @@ func TestRawBatchesHaveTheBodiesOneToALine(t *testing.T) {
 			got = append(got, [3]string{r.Header.Get("Content-Type"), r.Header.Get("Content-Encoding"), r.body})
 		}
 		want := [][3]string{
-			{typeLines, "gzip", "{\"a\": 1}\n{\"b\": 2}\n{}\n{\"c\":\"x y\"}\n"}, {typeText, "gzip", "t v=1\nt v=2\nt v=3\n"},
+			{typeText, "gzip", "{\"a\": 1}\n{\"b\": 2}\n{}\n{\"c\":\"x y\"}\nt v=1\nt v=2\nt v=3\n"},
 			{"application/octet-stream", "gzip", "\x00\n"}, {"application/x-protobuf", "snappy", "packed"}, {typeText, "gzip", "t v=4\n"},
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("got %q", got)
 		}
 	})
+}
+
+func TestLinesOfDifferentKindsShareARawBatch(t *testing.T) {
+	const action, latin1 = "{\"index\":{}}\n{}", "gr\xfcn"
+	for name, c := range map[string]struct {
+		bodies          []string
+		property, value string // of the second message
+		configured      string
+		types           []string // of the requests
+	}{
+		"only JSON":           {bodies: []string{"{}", "{}"}, types: []string{typeLines}},
+		"mixed":               {bodies: []string{"{}", "a", "", "\x1b[31mred", "{}"}, types: []string{typeText}},
+		"tailed Latin-1":      {bodies: []string{"{}", latin1, "a"}, property: "TAIL_PATH", value: "/a", types: []string{typeText}},
+		"syslog with a zero":  {bodies: []string{"{}", "a\x00b", "a"}, property: "SYSLOG_FACILITY", value: "user", types: []string{typeText}},
+		"declared as text":    {bodies: []string{"{}", latin1, "a"}, property: httpprops.ContentType, value: "text/plain", types: []string{typeText}},
+		"binary":              {bodies: []string{"a", "\x81\xa1t*"}, types: []string{typeText, "application/octet-stream"}},
+		"the producer's type": {bodies: []string{"a", "b,c"}, property: httpprops.ContentType, value: "text/csv", types: []string{typeText, "text/csv"}},
+		"a configured type":   {bodies: []string{"a", "b,c", "{}"}, property: httpprops.ContentType, value: "text/csv", configured: "x/y", types: []string{"x/y"}},
+		"bulk actions":        {bodies: []string{action, "a", action}, types: []string{typeLines, typeText, typeLines}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, ms, o := newServer(t, nil), withBodies(c.bodies...), Options{Raw: true}
+			if c.property != "" {
+				ms[1].SetProperty(c.property, c.value)
+			}
+			if c.configured != "" {
+				o.Headers = http.Header{"Content-Type": {c.configured}}
+			}
+			forwardtest.SendAll(t, s.driver(o), ms)
+			var types, bodies []string
+			for _, r := range s.received() {
+				types = append(types, r.Header.Get("Content-Type"))
+				bodies = append(bodies, strings.TrimSuffix(r.body, "\n"))
+			}
+			if !slices.Equal(types, c.types) || strings.Join(bodies, "\n") != strings.Join(c.bodies, "\n") {
+				t.Errorf("%s: got %q as %q", name, bodies, types)
+			}
+		})
+	}
 }
 
 func TestRelayedRequestsAreReplayedInEveryFormat(t *testing.T) {

@@ -140,7 +140,7 @@ func (r *request) fillSingle(m *message.Message) (err error) {
 	return nil
 }
 
-// fillLines encodes the first n of ms: those that share a URL and a media type, and fit into a request. n is 0 if the
+// fillLines encodes the first n of ms: those that can share a URL and a media type, and fit into a request. n is 0 if the
 // first one needs a request of its own.
 func (r *request) fillLines(ms []message.Message) (n int, err error) {
 	c, limit, hop := &r.call, r.d.size.get(), identity.Hop("")
@@ -156,13 +156,15 @@ func (r *request) fillLines(ms []message.Message) (n int, err error) {
 		if err == nil && r.d.o.Raw {
 			contentType = rawType(m)
 		}
+		if err == nil && n > 0 {
+			contentType = r.d.client.sharedType(c, m.Body, contentType)
+		}
 		switch {
 		case n == 0 && (err != nil || contentType == ""):
 			return 0, err
 		case n == 0:
 			c.url = u
-			c.header.Set("Content-Type", contentType)
-		case err != nil || *u != *c.url || contentType != c.header.Get("Content-Type") || len(c.body)+len(m.Body) > limit:
+		case err != nil || *u != *c.url || contentType == "" || len(c.body)+len(m.Body) > limit:
 			return n, nil //nolint:nilerr // the message is rejected when it is the first
 		}
 		longer := r.appendLine(m, &ms[n], hop)
@@ -170,6 +172,7 @@ func (r *request) fillLines(ms []message.Message) (n int, err error) {
 			break
 		}
 		c.body = longer
+		c.header.Set("Content-Type", contentType)
 	}
 	return n, nil
 }
