@@ -341,8 +341,11 @@ type RocketMQDoor struct {
 type HTTPDoor struct {
 	// Listen address. Empty disables the port.
 	Listen string `koanf:"listen" default:"127.0.0.1:9801"`
-	// Largest request body, before and after decompression.
+	// Largest request body, before and after decompression. The relay accepts up to 128 MiB unless this is below its default.
 	MaxBody Size `koanf:"max_body" default:"16MiB" range:"1KiB,1GiB"`
+	// Topic in which the relay stores requests to paths that are not the input's own, for shippers whose settings have
+	// only a host and a port. If it is empty, they get 404.
+	RelayTopic string `koanf:"relay_topic" reload:"live"`
 	// Host names under which browsers may use a loopback port, besides `localhost` and IP addresses. `*.example.com`
 	// matches subdomains, and `*` every name. If set, it also applies to a port on another address.
 	AllowedHosts []string `koanf:"allowed_hosts"`

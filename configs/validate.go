@@ -168,6 +168,9 @@ func (k *checker) doors(d *Doors) {
 	k.tls("sidecar.inputs.rocketmq.tls", d.RocketMQ.TLS)
 	k.tls("sidecar.inputs.http.tls", d.HTTP.TLS)
 	k.hosts("sidecar.inputs.http.allowed_hosts", d.HTTP.AllowedHosts)
+	if d.HTTP.RelayTopic != "" {
+		k.ordinaryTopic("sidecar.inputs.http.relay_topic", d.HTTP.RelayTopic)
+	}
 }
 
 func (k *checker) admin() {

@@ -32,6 +32,9 @@ type Attempt struct {
 	Name   string // the user agent, client id or producer group; empty if unknown
 	Target string // the topic or path; empty if unknown
 	Form   string // anything else that one producer's attempts have in common; never shown
+	// Oversized means that a shipper's batch was too large. That is reported at once, and successes do not end the
+	// report, because the shipper drops the batch and goes on with smaller ones.
+	Oversized bool
 }
 
 // A streak is the consecutive rejections of equal attempts.
@@ -55,6 +58,7 @@ type streak struct {
 type streakKey struct {
 	addr                netip.Addr
 	login, target, form uint64
+	oversized           bool
 }
 
 var seed = maphash.MakeSeed()
@@ -81,7 +85,7 @@ func (d *Door) Record(err error, describe func() Attempt) {
 		return
 	}
 	a := describe()
-	key, name := streakKey{a.Client.Addr.Addr(), hash(a.Client.User + a.Client.Password), hash(a.Target), hash(a.Form)}, hash(a.Name)
+	key, name := streakKey{a.Client.Addr.Addr(), hash(a.Client.User + a.Client.Password), hash(a.Target), hash(a.Form), a.Oversized}, hash(a.Name)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
@@ -96,7 +100,11 @@ func (d *Door) Record(err error, describe func() Attempt) {
 		}
 		s.count++
 		s.last, s.superseded, s.anyName = now, false, s.anyName || name != s.name
-		s.description = fmt.Sprintf("the %s input keeps rejecting a producer%s at %s%s, %d times so far: %.400s",
+		format := "the %s input keeps rejecting a producer%s at %s%s, %d times so far: %.400s"
+		if s.oversized {
+			format = "the %s input has rejected too large a request (413) of a producer%s at %s%s, %d so far: %.400s"
+		}
+		s.description = fmt.Sprintf(format,
 			d.name, mention(" named", a.Name), key.addr, mention(" that sends to", a.Target), s.count, protocol.AsError(err).Remark)
 		d.reportLocked(s)
 	}
@@ -105,7 +113,7 @@ func (d *Door) Record(err error, describe func() Attempt) {
 
 // observe takes note of any attempt at the input, and reports whether that ends the streak.
 func (s *streak) observe(key streakKey, name uint64, rejected bool) (ended bool) {
-	if s.addr != key.addr || s.name != name && !s.anyName {
+	if s.oversized || s.addr != key.addr || s.name != name && !s.anyName {
 		return false
 	}
 	s.superseded = s.superseded || !rejected
@@ -142,12 +150,16 @@ func mention(label, text string) string {
 func (d *Door) reportLocked(s *streak) bool {
 	long := s.count >= 5 && time.Since(s.first) >= 5*time.Second || s.count >= 3 && s.last.Sub(s.first) >= 90*time.Second
 	silence := time.Since(s.last)
-	if !long || silence >= streakExpiry || s.superseded && silence >= 3*s.pause {
+	if !long && !s.oversized || silence >= streakExpiry || s.superseded && silence >= 3*s.pause {
 		return false
 	}
 	if !s.logged && d.o.Logger != nil {
 		s.logged = true
-		d.o.Logger.Warn("a producer is always rejected", "cause", s.description, "fix", producerRejected.Fix)
+		text := "a producer is always rejected"
+		if s.oversized {
+			text = "a producer's request is too large"
+		}
+		d.o.Logger.Warn(text, "cause", s.description, "fix", producerRejected.Fix)
 	}
 	return true
 }

@@ -16,7 +16,12 @@ type DoorSettings struct {
 	Limits Limits
 	Users  map[string]User // by name; if there are any, nobody else gets in
 	Peers  sockets.Circle  // who may come over a unix socket
+
+	RelayTopic string // in which the HTTP input stores requests that name no topic; "" rejects them
 }
+
+// RelayTopic returns that of the current settings.
+func (d *Door) RelayTopic() string { return d.rules.Load().RelayTopic }
 
 // Limits are the rates of a door. A client is a user whose password was checked, else a user of
 // this host at a unix socket, else an IP address.

@@ -108,7 +108,7 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.Is(err, landing.ErrConflict) {
 		status = http.StatusUnprocessableEntity
 	}
-	if status == http.StatusUnsupportedMediaType {
+	if status == http.StatusUnsupportedMediaType && w.Header().Get("Accept-Encoding") == "" {
 		w.Header().Set("Accept-Encoding", "gzip, zstd")
 	}
 	if partial, ok := errors.AsType[*partlyStored](err); ok {

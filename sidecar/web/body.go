@@ -85,12 +85,17 @@ func (b *body) read(w http.ResponseWriter, r *http.Request, limit int64) ([]byte
 	}
 }
 
-// fillWatched is fill for a leased buffer.
-func (b *body) fillWatched(control *http.ResponseController, in io.Reader, size int) (ended bool, err error) {
-	watchdog := b.input.Watch(func(error) {
+// watch ends the read of a slow client while others wait for its memory.
+func (b *body) watch(control *http.ResponseController) *membudget.Watchdog {
+	return b.input.Watch(func(error) {
 		b.evicted.Store(true)
 		_ = control.SetReadDeadline(time.Now())
 	})
+}
+
+// fillWatched is fill for a leased buffer.
+func (b *body) fillWatched(control *http.ResponseController, in io.Reader, size int) (ended bool, err error) {
+	watchdog := b.watch(control)
 	ended, err = b.fill(watchdog.Reader(in), size)
 	if watchdog.Stop(); b.evicted.Load() {
 		return false, errTooSlow

@@ -36,6 +36,8 @@ import (
 // Name is that of the door in ingest.Settings and in its status.
 const Name = "http"
 
+const defaultMaxBody = 16 << 20
+
 const (
 	patience = time.Minute     // for a client to send a request, or to take an answer
 	grace    = 2 * time.Second // at a stop, for requests under way
@@ -93,7 +95,7 @@ type Door struct {
 
 // New serves nothing before Run.
 func New(o Options) *Door {
-	o.MaxBody, o.MaxMessage = cmp.Or(o.MaxBody, 16<<20), cmp.Or(o.MaxMessage, 4<<20)
+	o.MaxBody, o.MaxMessage = cmp.Or(o.MaxBody, defaultMaxBody), cmp.Or(o.MaxMessage, 4<<20)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Budget == nil {
 		o.Budget = membudget.New(membudget.Default)
@@ -168,9 +170,13 @@ func (d *Door) figures() ingest.Figures {
 
 func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 	d.partAtStop(w)
+	r = d.withRelayTopic(r)
+	if d.serveProbe(w, r) {
+		return
+	}
 	d.mux.ServeHTTP(w, r)
 	if r.Pattern == httpguard.UnknownPattern {
-		d.record(r, invalid("nothing serves %.16s on this path; use POST /v1/topics/TOPIC/messages, or a path below /v1/topics/TOPIC/relay/", r.Method))
+		d.record(r, invalid("nothing serves %.16s on this path; use POST /v1/topics/TOPIC/messages, or a path below /v1/topics/TOPIC/relay/; for a shipper with a fixed path, set relay_topic", r.Method))
 	}
 }
 

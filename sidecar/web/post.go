@@ -57,6 +57,8 @@ func (d *Door) post(w http.ResponseWriter, r *http.Request, c ingest.Client, top
 	switch {
 	case r.Header[httpforward.HeaderTicket] != nil:
 		return p.storeForwarded()
+	case f.relayed != nil:
+		return p.forShipper(p.storeRelayed())
 	case f.split != nil:
 		return p.storeRecords()
 	case f.batch:
@@ -75,7 +77,7 @@ func announcesBody(r *http.Request) bool {
 func (p *submission) storeSingle() error {
 	var decoder converter
 	encodings := contentEncodings(p.r)
-	if known, err := decompressor(encodings); err == nil && p.format.relayed == nil {
+	if known, err := decompressor(encodings); err == nil {
 		decoder, encodings = known, nil
 	}
 	if size := p.r.ContentLength; size <= p.o.MaxBody && decoder == nil {
@@ -92,7 +94,7 @@ func (p *submission) storeSingle() error {
 	p.identify(p.body.text)
 	m := p.format.attributes
 	m.Body = p.body.text
-	p.describe(&m, encodings) // after identify, because a retry may have other headers
+	p.describe(&m, encodings, false) // after identify, because a retry may have other headers
 	return p.store([]ingest.Message{m})
 }
 
@@ -148,11 +150,7 @@ func (p *submission) store(messages []ingest.Message) error {
 	if p.body.releaseAllBut(size); size > 0 {
 		defer watchResponse(&p.body.staging, p.w, httpguard.VisitorOf(p.r).Conn).Stop()
 	}
-	if p.format.relayed != nil {
-		p.acknowledgeRelayed(stored)
-	} else {
-		acknowledge(p.w, stored, p.format.batch)
-	}
+	acknowledge(p.w, stored, p.format.batch)
 	return nil
 }
 

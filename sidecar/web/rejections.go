@@ -31,7 +31,8 @@ func (d *Door) record(r *http.Request, err error) {
 		mediaType, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
 		return ingest.Attempt{
 			Client: clientOf(r), Name: r.UserAgent(), Target: targetOf(r),
-			Form: r.Pattern + r.UserAgent() + mediaType + r.Header.Get("Content-Encoding"),
+			Form:      r.Pattern + r.UserAgent() + mediaType + r.Header.Get("Content-Encoding"),
+			Oversized: errors.Is(err, errOversized),
 		}
 	})
 }

@@ -1,14 +1,20 @@
 package web
 
 import (
+	"bufio"
+	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
-	"strings"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
+	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -19,35 +25,11 @@ const relayKey = "relay"
 
 var relayPrefix = regexp.MustCompile(`^(/[^/]*){4}`) // /v1/topics/{topic}/relay, however it is escaped
 
-func (d *Door) mountRelay() {
-	const path = " /v1/topics/{topic}/relay"
-	relay := withInfluxLogin(d.aboutTopic(d.postWith(relayFormatOf)))
-	for _, method := range []string{http.MethodPost, http.MethodPut} {
-		d.mux.Handle(method+path, relay)
-		d.mux.Handle(method+path+"/", relay)
-	}
-	// InfluxDB's clients ask this before they write, without credentials.
-	d.mux.HandleFunc(http.MethodGet+path+"/ping", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("X-Influxdb-Version", "unknown")
-		w.WriteHeader(http.StatusNoContent)
-	})
-}
+// maxRateDelay is how long a request waits for a rate limit. Prometheus waits 30 s for a response.
+const maxRateDelay = 20 * time.Second
 
-// withInfluxLogin accepts a user and a password in the forms of InfluxDB's clients, some of which lack basic authentication.
-func withInfluxLogin(next http.Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		authorization, query := r.Header.Get("Authorization"), r.URL.Query()
-		token, isToken := strings.CutPrefix(authorization, "Token ")
-		user, password, isLogin := strings.Cut(token, ":")
-		switch {
-		case isToken && isLogin:
-			r.SetBasicAuth(user, password)
-		case authorization == "" && query.Has("u"):
-			r.SetBasicAuth(query.Get("u"), query.Get("p"))
-		}
-		next.ServeHTTP(w, r)
-	}
-}
+// errOversized is joined to the error of a relayed request that gets 413.
+var errOversized = errors.New("the relayed request is too large")
 
 func relayFormatOf(r *http.Request) (f format, err error) {
 	f.relayed, err = httpprops.NewRequest(r.Method, relayPrefix.ReplaceAllString(r.URL.EscapedPath(), ""), r.URL.RawQuery, r.Header)
@@ -60,16 +42,86 @@ func relayFormatOf(r *http.Request) (f format, err error) {
 	return f, err
 }
 
-// acknowledgeRelayed responds as the client's own server would after a success. Those clients cannot read a receipt.
-func (p *submission) acknowledgeRelayed(stored []ingest.Stored) {
+// storeRelayed stores the request, and responds as the client's own server would. Those clients cannot read a receipt.
+func (p *submission) storeRelayed() error {
+	request := &httpapi.Request{URL: p.format.relayed.URL(url.URL{}), Header: p.r.Header}
+	if httpapi.NeedsSnappy(request) && !fromSidecar(p.r) { // a sidecar cannot change what it has stored
+		p.w.Header().Set("Accept-Encoding", "snappy")
+		return unsupported("send remote write with Content-Encoding: snappy, which every receiver accepts")
+	}
+	api := httpapi.Of(request)
+	content, err := p.receiveRelayed(api)
+	if err != nil {
+		return err
+	}
+	request.Open, request.Size = content.open, content.size
+	memory := api.AcknowledgeMemory(request)
+	err = p.o.Budget.CheckRequest(memory)
+	if err != nil {
+		return tooLarge(err.Error())
+	}
+	err = p.body.stage(p.r.Context(), max(len(content.stored)+perMessage, memory))
+	if err != nil {
+		return err
+	}
+	stored, err := p.putDelayed(p.messageOf(content))
+	p.partAtStop(p.w) // the stop may have begun meanwhile
+	if err != nil {
+		return err
+	}
 	var o outcome
 	o.add(stored)
-	request := &httpapi.Request{URL: p.format.relayed.URL(url.URL{}), Header: p.r.Header}
-	ack := httpapi.Of(request).Acknowledge(request, o.status(p.w) == http.StatusAccepted)
-	bePatient(p.w)
-	if ack.ContentType != "" {
-		p.w.Header().Set("Content-Type", ack.ContentType)
+	ack := api.Acknowledge(request, o.status(p.w) == http.StatusAccepted)
+	if ack.Rest == nil {
+		p.body.release()
 	}
-	p.w.WriteHeader(ack.Status)
-	_, _ = io.WriteString(p.w, ack.Body) // fails when the client is gone
+	p.body.staging.Shrink(memory)
+	conn := httpguard.VisitorOf(p.r).Conn
+	input, staging := watchResponse(&p.body.input, p.w, conn), watchResponse(&p.body.staging, p.w, conn)
+	defer input.Stop()
+	defer staging.Stop()
+	writeAcknowledgement(p.w, input.Writer(staging.Writer(p.w)), ack)
+	return nil
+}
+
+// putDelayed waits for a rate limit, because some shippers repeat a request only once. A sidecar does its own waiting.
+func (p *submission) putDelayed(m ingest.Message) ([]ingest.Stored, error) {
+	ctx, began := p.r.Context(), time.Now()
+	for {
+		stored, err := p.ingest.Put(ctx, p.client, p.topic, []ingest.Message{m})
+		wait := ingest.RetryAfter(err)
+		if wait == 0 || fromSidecar(p.r) || time.Since(began)+wait > maxRateDelay || !wake.Sleep(ctx, wait) {
+			return stored, err
+		}
+	}
+}
+
+// forShipper turns 429, after which Prometheus drops its samples, into 503, and marks a 413 for the status.
+// A sidecar keeps the 429, from which it knows that nothing is stored.
+func (p *submission) forShipper(err error) error {
+	own, hasStatus := errors.AsType[*statusError](err)
+	switch {
+	case err == nil, fromSidecar(p.r):
+	case hasStatus && own.status == http.StatusRequestEntityTooLarge:
+		return errors.Join(err, errOversized)
+	case protocol.AsError(err).Code == protocol.SystemBusy:
+		return errors.Join(&statusError{http.StatusServiceUnavailable, protocol.AsError(err)}, err)
+	}
+	return err
+}
+
+// writeAcknowledgement sends the head of a response to w, and the rest to body, which leads to w.
+func writeAcknowledgement(w http.ResponseWriter, body io.Writer, ack httpapi.Acknowledgement) {
+	bePatient(w)
+	maps.Copy(w.Header(), ack.Header)
+	if ack.ContentType != "" {
+		w.Header().Set("Content-Type", ack.ContentType)
+	}
+	w.WriteHeader(ack.Status)
+	_, _ = io.WriteString(body, ack.Body) // fails when the client is gone
+	if ack.Rest != nil {
+		buffered := bufio.NewWriterSize(body, 16<<10)
+		ack.Rest(buffered)
+		_ = buffered.Flush()
+	}
 }

@@ -25,7 +25,7 @@ func rightForm(r *http.Request) string {
 	case strings.HasPrefix(r.URL.Path, "/v1/topics/"):
 		return basicForms
 	case r.Method == http.MethodPost || r.Method == http.MethodPut:
-		return "send with POST /v1/topics/TOPIC/messages; to relay a shipper's request to its server, put /v1/topics/TOPIC/relay before its path"
+		return "send with POST /v1/topics/TOPIC/messages; to relay a shipper's request to its server, put /v1/topics/TOPIC/relay before its path, or set relay_topic"
 	}
 	return basicForms + "; for monitoring, GET /healthz, /readyz, /v1/status, /metrics or /console/"
 }

@@ -20,11 +20,12 @@ type API struct {
 	confirm     func(*Request, *Response) Report
 	prepare     func(*url.URL)                            // optional; see Prepare
 	invalid     func(status int, header http.Header) bool // optional; see MeansInvalidData
+	memory      func(*Request) int                        // optional; see AcknowledgeMemory
 }
 
 // Of returns the API of a request, which is Other if no specific one fits.
 func Of(r *Request) *API {
-	for _, api := range [...]*API{bulk, loki, otlp, remoteWrite2, remoteWrite1, influxDB} {
+	for _, api := range [...]*API{bulk, loki, otlp, splunk, remoteWrite2, remoteWrite1, influxDB} {
 		if api.recognizes(r) {
 			return api
 		}
@@ -36,6 +37,21 @@ func Of(r *Request) *API {
 type Acknowledgement struct {
 	Status            int
 	ContentType, Body string
+	Header            http.Header // further headers; may be nil
+	// Rest, if not nil, writes what follows Body. It reads the request's body.
+	Rest func(io.Writer)
+}
+
+func successInJSON(body string) Acknowledgement {
+	return Acknowledgement{Status: http.StatusOK, ContentType: "application/json", Body: body}
+}
+
+// AcknowledgeMemory returns the bytes that it takes to acknowledge a request.
+func (a *API) AcknowledgeMemory(r *Request) int {
+	if a.memory == nil {
+		return 0
+	}
+	return a.memory(r)
 }
 
 // Acknowledge returns the relay's response to a stored request. pending means that the request is not durable yet.
@@ -45,7 +61,8 @@ func (a *API) Acknowledge(r *Request, pending bool) Acknowledgement {
 		return ack
 	}
 	if ack.Status == http.StatusNoContent {
-		ack = acknowledgeOTLP(r)
+		empty := acknowledgeOTLP(r)
+		ack.ContentType, ack.Body = empty.ContentType, empty.Body
 	}
 	ack.Status = http.StatusAccepted
 	return ack

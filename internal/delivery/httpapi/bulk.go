@@ -1,24 +1,27 @@
 package httpapi
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"iter"
 	"net/http"
 	"net/url"
+	"path"
 	"regexp"
 	"strings"
 )
 
 // bulk is the bulk API of Elasticsearch and OpenSearch. Its response has one result for each action, in their order.
 var bulk = &API{
-	recognizes: func(r *Request) bool { return strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/_bulk") },
-	acknowledge: func(*Request) Acknowledgement {
-		return Acknowledgement{Status: http.StatusOK, ContentType: "application/json", Body: `{"took":0,"errors":false,"items":[]}` + "\n"}
-	},
-	prepare: widenFilter,
+	recognizes:  func(r *Request) bool { return strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/_bulk") },
+	acknowledge: acknowledgeBulk,
+	memory:      (*Request).streamMemory,
+	prepare:     widenFilter,
 	confirm: func(r *Request, resp *Response) Report {
 		return matchResults(SplitActions(r.PlainBody()), readSummary(resp.Body, resp.Progress))
 	},
@@ -155,4 +158,87 @@ func matchResults(actions []Action, s *summary) Report {
 		return unconfirmed(incompleteBody + quote(s.start))
 	}
 	return unconfirmed("without a result for each action" + quote(s.start))
+}
+
+// asElasticsearch returns a success with the header without which Elasticsearch's clients raise an error.
+func asElasticsearch(body string) Acknowledgement {
+	ack := successInJSON(body)
+	ack.Header = http.Header{"X-Elastic-Product": {"Elasticsearch"}}
+	return ack
+}
+
+// probeElasticsearch cannot know the server's version. With 8, clients leave out _type, which current servers reject.
+func probeElasticsearch(path string) (Acknowledgement, bool) {
+	const about = `{"name":"sluice","cluster_name":"sluice-relay","version":{"number":"8.19.0","build_flavor":"default"},"tagline":"You Know, for Search"}`
+	if path == "/_cluster/health" {
+		return asElasticsearch(`{"cluster_name":"sluice-relay","status":"green","timed_out":false}`), true
+	}
+	return asElasticsearch(about), path == ""
+}
+
+// documentPath matches the requests by which the same clients write one document.
+var documentPath = regexp.MustCompile(`/_(doc|create|update)(/|$)`)
+
+func acknowledgeBulk(r *Request) Acknowledgement {
+	ack := asElasticsearch(`{"took":0,"errors":false,"items":[`)
+	ack.Rest = func(w io.Writer) {
+		writeItems(w, r)
+		_, _ = io.WriteString(w, "]}\n") // fails when the client is gone
+	}
+	return ack
+}
+
+// fluentBitItems bounds the bytes of items for Fluent Bit. It reads them only after an error, and repeats a request
+// whose response exceeds its buffer of 512 KB.
+const fluentBitItems = 400 << 10
+
+var successOf = map[string]string{
+	"index":  `"result":"created","status":201`,
+	"create": `"result":"created","status":201`,
+	"update": `"result":"updated","status":200`,
+	"delete": `"result":"deleted","status":200`,
+}
+
+// writeItems writes a success for each action. The id is empty if the server will choose it.
+func writeItems(w io.Writer, r *Request) {
+	bounded := strings.HasPrefix(r.Header.Get("User-Agent"), "Fluent-Bit")
+	defaultIndex, _ := json.Marshal(strings.Trim(path.Base(path.Dir(path.Clean(r.URL.Path))), "/")) // a string never fails
+	separator, written := "", 0
+	for name, line := range r.actionLines() {
+		var byName map[string]struct {
+			Index json.RawMessage `json:"_index"`
+			ID    json.RawMessage `json:"_id"`
+		}
+		_ = json.Unmarshal(line, &byName) // the server judges the line
+		index, id := cmp.Or(string(byName[name].Index), string(defaultIndex)), cmp.Or(string(byName[name].ID), `""`)
+		n, err := fmt.Fprintf(w, `%s{"%s":{"_index":%s,"_id":%s,%s}}`, separator, name, index, id, successOf[name])
+		separator, written = ",", written+n
+		if err != nil || bounded && written > fluentBitItems {
+			return
+		}
+	}
+}
+
+// actionLines yields the name and the first 4 KiB of each action's line, up to the first that cannot be read.
+func (r *Request) actionLines() iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		plain, err := r.openPlain()
+		in, isDocument := bufio.NewReader(io.LimitReader(plain, MaxRequest)), false
+		for err == nil {
+			var line []byte
+			line, err = in.ReadSlice('\n')
+			if isDocument {
+				isDocument = false
+			} else if len(bytes.TrimSpace(line)) > 0 {
+				match := actionLine.FindSubmatch(line)
+				if match == nil || !yield(string(match[1]), line) {
+					return
+				}
+				isDocument = string(match[1]) != "delete"
+			}
+			for errors.Is(err, bufio.ErrBufferFull) {
+				_, err = in.ReadSlice('\n')
+			}
+		}
+	}
 }

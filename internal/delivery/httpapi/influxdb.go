@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"net/http"
 	"regexp"
 	"strings"
 )
@@ -17,4 +18,11 @@ var influxPath = regexp.MustCompile(`/api/(v2/write|v3/write_lp)/?$`)
 // isInfluxWrite requires the database of version 1, because any webhook may have the path /write.
 func isInfluxWrite(r *Request) bool {
 	return influxPath.MatchString(r.URL.Path) || strings.HasSuffix(r.URL.Path, "/write") && r.URL.Query().Has("db")
+}
+
+func probeInfluxDB(path string) (Acknowledgement, bool) {
+	if path == "/health" {
+		return successInJSON(`{"name":"sluice","status":"pass"}`), true
+	}
+	return Acknowledgement{Status: http.StatusNoContent, Header: http.Header{"X-Influxdb-Version": {"unknown"}}}, path == "/ping"
 }

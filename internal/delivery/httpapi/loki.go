@@ -1,6 +1,9 @@
 package httpapi
 
-import "regexp"
+import (
+	"net/http"
+	"regexp"
+)
 
 // loki is Loki's push API. While a tenant's ingestion is blocked, Loki responds with 260 and stores nothing.
 var loki = &API{
@@ -10,3 +13,7 @@ var loki = &API{
 }
 
 var lokiPath = regexp.MustCompile(`/loki/api/v1/push/?$`)
+
+func probeLoki(path string) (Acknowledgement, bool) {
+	return Acknowledgement{Status: http.StatusOK, ContentType: "text/plain", Body: "ready\n"}, path == "/ready"
+}

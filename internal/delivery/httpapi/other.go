@@ -14,6 +14,9 @@ var Other = &API{acknowledge: acknowledgeOther, confirm: confirmOther}
 var noContentPath = regexp.MustCompile(`/(write|write_lp|push|import)(/|$)`)
 
 func acknowledgeOther(r *Request) Acknowledgement {
+	if documentPath.MatchString(r.URL.Path) {
+		return asElasticsearch("{}\n")
+	}
 	if noContentPath.MatchString(r.URL.Path) {
 		return acknowledgeWithoutContent(r)
 	}

@@ -18,3 +18,16 @@ var remoteWrite1 = &API{
 func hasInvalidSamples(status int, h http.Header) bool {
 	return status == http.StatusBadRequest && strings.HasPrefix(contentType(h), "text/plain")
 }
+
+// NeedsSnappy reports whether a request is remote write in an encoding that its sender gives up after 415. The relay
+// cannot ask the server, and all receivers accept snappy. Other senders of version 1.0 keep their configured encoding.
+func NeedsSnappy(r *Request) bool {
+	fromVMAgent := r.Header.Get("X-VictoriaMetrics-Remote-Write-Version") != "" || strings.HasPrefix(r.Header.Get("User-Agent"), "vmagent")
+	return fromVMAgent && r.encoding() == "zstd" || remoteWrite2.recognizes(r) && r.encoding() != "snappy"
+}
+
+// declineHandshake responds to the question by which older releases of vmagent choose between zstd and snappy.
+func declineHandshake(r *http.Request) (Acknowledgement, bool) {
+	ack := Acknowledgement{Status: http.StatusBadRequest, ContentType: "text/plain", Body: "use Prometheus's remote write\n"}
+	return ack, r.ContentLength == 0 && r.URL.Query().Has("get_vm_proto_version")
+}

@@ -1,7 +1,10 @@
 package httpapi
 
 import (
+	"bufio"
+	"encoding/binary"
 	"fmt"
+	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -14,7 +17,8 @@ var remoteWrite2 = &API{
 	recognizes: func(r *Request) bool {
 		return strings.Contains(contentType(r.Header), "io.prometheus.write.v2.request")
 	},
-	acknowledge: acknowledgeWithoutContent,
+	acknowledge: acknowledgeWritten,
+	memory:      snappyMemory,
 	confirm:     confirmWritten,
 	invalid:     func(status int, h http.Header) bool { return hasInvalidSamples(status, h) && hasCounts(h) },
 }
@@ -47,20 +51,52 @@ func confirmWritten(r *Request, resp *Response) Report {
 }
 
 // countSamples counts the samples and histograms of a request. One that cannot be read is taken to have at least one.
-func countSamples(body []byte) (n uint64) {
-	const seriesField, sampleField, histogramField = 5, 2, 3
-	wellFormed := eachField(body, func(series field) {
-		if series.number != seriesField {
-			return
-		}
-		eachField(series.bytes, func(f field) {
-			if f.number == sampleField || f.number == histogramField {
-				n++
-			}
-		})
-	})
+func countSamples(body []byte) uint64 {
+	c, wellFormed := countSeries(body)
+	n := c.samples + c.histograms
 	if body == nil || !wellFormed {
 		return max(n, 1)
 	}
 	return n
+}
+
+// seriesCounts are the totals of a request's series.
+type seriesCounts struct{ samples, histograms, exemplars uint64 }
+
+func countSeries(body []byte) (c seriesCounts, wellFormed bool) {
+	const seriesField, sampleField, histogramField, exemplarField = 5, 2, 3, 4
+	wellFormed = eachField(body, func(series field) {
+		if series.number != seriesField {
+			return
+		}
+		eachField(series.bytes, func(f field) {
+			switch f.number {
+			case sampleField:
+				c.samples++
+			case histogramField:
+				c.histograms++
+			case exemplarField:
+				c.exemplars++
+			}
+		})
+	})
+	return c, wellFormed
+}
+
+// acknowledgeWritten counts what it can read. The sender reports the rest as failed.
+func acknowledgeWritten(r *Request) Acknowledgement {
+	whole := Request{Header: r.Header, Body: make([]byte, max(r.Size, len(r.Body)))}
+	_, _ = io.ReadFull(r.open(), whole.Body) // it is in memory
+	c, _ := countSeries(whole.PlainBody())
+	return Acknowledgement{Status: http.StatusNoContent, Header: http.Header{
+		samplesWritten:    {strconv.FormatUint(c.samples, 10)},
+		histogramsWritten: {strconv.FormatUint(c.histograms, 10)},
+		exemplarsWritten:  {strconv.FormatUint(c.exemplars, 10)},
+	}}
+}
+
+// snappyMemory returns the bytes of a body and of its decoded form, whose size it begins with.
+func snappyMemory(r *Request) int {
+	decoded, _ := binary.ReadUvarint(bufio.NewReaderSize(r.open(), binary.MaxVarintLen64)) // decoding fails too
+	return r.Size + int(min(decoded, maxPlainBody))
 }

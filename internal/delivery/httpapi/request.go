@@ -22,6 +22,9 @@ type Request struct {
 	URL    *url.URL
 	Header http.Header
 	Body   []byte // in its Content-Encoding; the relay leaves it out
+	// Open is what the relay has in place of Body. Each call returns a reader of all its Size bytes.
+	Open func() io.Reader
+	Size int
 }
 
 func contentType(h http.Header) string { return strings.ToLower(h.Get("Content-Type")) }

@@ -21,10 +21,11 @@ import (
 
 // The properties of a message that came by HTTP.
 const (
-	ContentType     = "HTTP_CONTENT_TYPE"
-	ContentEncoding = "HTTP_CONTENT_ENCODING" // of the stored body
-	RelayRequest    = "HTTP_RELAY_REQUEST"    // such as "POST /write?db=plant"
-	RelayHeaders    = "HTTP_RELAY_HEADERS"    // as a URL query
+	ContentType      = "HTTP_CONTENT_TYPE"
+	ContentEncoding  = "HTTP_CONTENT_ENCODING"  // of the stored body
+	RelayRequest     = "HTTP_RELAY_REQUEST"     // such as "POST /write?db=plant"
+	RelayHeaders     = "HTTP_RELAY_HEADERS"     // as a URL query
+	RelayCompression = "HTTP_RELAY_COMPRESSION" // InZlib or InGzip, if the relay has compressed the body
 )
 
 // A Request is what is replayed of a relayed request, besides its body.
