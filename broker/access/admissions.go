@@ -54,7 +54,11 @@ func (a admissions) serve(ctx context.Context, conn *remoting.Conn, cmd *protoco
 	case err != nil:
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	case req.Edge != "":
-		return protocol.NewJSONResponse(nil, a.standingOf(ctx, req.Edge))
+		standing, err := a.standingOf(ctx, req.Edge)
+		if err != nil {
+			return nil, err
+		}
+		return protocol.NewJSONResponse(nil, standing)
 	case req.Applicant != nil && req.Admit != nil:
 		if err := a.control.changeEdge(req.Admit.Edge, func(now *edgeView) (edgeChanges, error) { return admit(now, &req) }); err != nil {
 			return nil, err
@@ -75,14 +79,14 @@ func (a admissions) serve(ctx context.Context, conn *remoting.Conn, cmd *protoco
 	return protocol.NewJSONResponse(nil, &enroll.Standing{Applicant: a.list.Applicant(req.Fingerprint), Admitted: admitted})
 }
 
-func (a admissions) standingOf(ctx context.Context, edge string) *enroll.Standing {
-	s := &enroll.Standing{Joined: a.control.o.Now().UnixMilli()}
+func (a admissions) standingOf(ctx context.Context, edge string) (s *enroll.Standing, err error) {
+	s = &enroll.Standing{Joined: a.control.o.Now().UnixMilli()}
 	for _, host := range a.control.edges.Load().View().Get(edge).hosts() {
 		s.Taken, s.Held, s.Joined = true, s.Held || !host.Revoked, max(s.Joined, host.Joined+1)
 	}
 	conns := &a.control.edgeConns
-	s.Live = conns.probe(ctx, edge, conns.matching(edge, func(*enroll.Identity) bool { return true }), false)
-	return s
+	s.Live, err = conns.probe(ctx, edge, conns.matching(edge, func(*enroll.Identity) bool { return true }), false)
+	return s, err
 }
 
 // admissionOf returns the identity with which a key has been admitted, unless that counts no longer.

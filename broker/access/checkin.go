@@ -23,25 +23,29 @@ type placement struct {
 type checkIns struct{ *Control }
 
 // checkIn notes where an edge runs, and returns what it has to report.
-func (c checkIns) checkIn(ctx context.Context, id *enroll.Identity, in *enroll.CheckIn) enroll.Swap {
+func (c checkIns) checkIn(ctx context.Context, id *enroll.Identity, in *enroll.CheckIn) (enroll.Swap, error) {
 	row := c.edges.Load().View().Get(id.Edge)
 	own := row.find(id)
 	if own == nil || !counts(row.verify(id)) || own.Place == (placement{Mark: in.Mark}) {
-		return enroll.Swap{}
+		return enroll.Swap{}, nil
 	}
 	if own.Place.Mark != in.Mark && len(c.connsOf(id.Edge, own.ID)) > 0 { // this one may be a clone
-		return enroll.Swap{}
+		return enroll.Swap{}, nil
 	}
 	var replaced string
 	if first := in.Empty && own.Place.Mark == ""; first || own.Place.Successor {
-		replaced = c.displace(ctx, id, in.Mark, first)
+		var err error
+		replaced, err = c.displace(ctx, id, in.Mark, first)
+		if err != nil {
+			return enroll.Swap{}, err
+		}
 	}
 	return c.changePlace(id.Edge, *own, func(p *placement) {
 		if p.Swap == in.Saved {
 			p.Swap = enroll.Swap{}
 		}
 		p.Mark, p.Successor, p.Swap.Replaced = in.Mark, p.Successor || replaced != "", cmp.Or(replaced, p.Swap.Replaced)
-	}).Swap
+	}).Swap, nil
 }
 
 // explainDenial notes a sidecar that cannot join but accepts messages into a new store, and adds that to its refusal.
@@ -50,8 +54,8 @@ func (c checkIns) explainDenial(ctx context.Context, req *enroll.Request, verdic
 	if !refused || req.CheckIn == nil || !req.CheckIn.Empty {
 		return verdict
 	}
-	former := c.displace(ctx, &req.Identity, req.CheckIn.Mark, true)
-	if former == "" {
+	former, err := c.displace(ctx, &req.Identity, req.CheckIn.Mark, true)
+	if err != nil || former == "" {
 		return verdict
 	}
 	return refusal.Reason.Refusef("%s; edge %s has joined with another store, so check that this host's data disk is mounted, "+
@@ -60,7 +64,7 @@ func (c checkIns) explainDenial(ctx context.Context, req *enroll.Request, verdic
 
 // displace leaves a report for each earlier enrollment of a host, and returns the edge id of the newest, or "". Unless
 // first is set, only those count that have run since their last report. One that is running is on another host.
-func (c checkIns) displace(ctx context.Context, id *enroll.Identity, mark string, first bool) (former string) {
+func (c checkIns) displace(ctx context.Context, id *enroll.Identity, mark string, first bool) (former string, err error) {
 	var newest int64
 	for edge, row := range c.edges.Load().View().All() {
 		for _, e := range row.hosts() {
@@ -70,7 +74,11 @@ func (c checkIns) displace(ctx context.Context, id *enroll.Identity, mark string
 				continue
 			}
 			if !noted {
-				if c.edgeConns.probe(ctx, edge, c.connsOf(edge, e.ID), false) {
+				live, err := c.edgeConns.probe(ctx, edge, c.connsOf(edge, e.ID), false)
+				if err != nil {
+					return "", err
+				}
+				if live {
 					continue
 				}
 				c.changePlace(edge, e, func(p *placement) { p.Swap.Hidden = id.Edge })
@@ -80,7 +88,7 @@ func (c checkIns) displace(ctx context.Context, id *enroll.Identity, mark string
 			}
 		}
 	}
-	return former
+	return former, nil
 }
 
 func (c checkIns) connsOf(edge, enrollment string) []*remoting.Conn {

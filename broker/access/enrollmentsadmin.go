@@ -33,10 +33,18 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
 	if req.Claim != "" {
-		return protocol.NewResponse(protocol.Success, "", nil, []byte(c.claim(ctx, &req))), nil
+		run, err := c.claim(ctx, &req)
+		if err != nil {
+			return nil, err
+		}
+		return protocol.NewResponse(protocol.Success, "", nil, []byte(run)), nil
 	}
 	if req.CheckIn != nil && req.Uses == 0 {
-		return protocol.NewJSONResponse(nil, new(checkIns{c}.checkIn(ctx, id, req.CheckIn)))
+		swap, err := checkIns{c}.checkIn(ctx, id, req.CheckIn)
+		if err != nil {
+			return nil, err
+		}
+		return protocol.NewJSONResponse(nil, &swap)
 	}
 	if req.Check {
 		err = checkIns{c}.explainDenial(ctx, &req, c.checkEnrollment(ctx, &req))
@@ -59,7 +67,11 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 
 func (c *Control) checkEnrollment(ctx context.Context, req *enroll.Request) error {
 	change, err := record(c.edges.Load().View(), req)
-	if len(change) > 0 && req.Replaces != "" && c.inUse(ctx, &req.Identity) {
+	if err != nil || len(change) == 0 || req.Replaces == "" {
+		return err
+	}
+	inUse, err := c.inUse(ctx, &req.Identity)
+	if inUse {
 		return enroll.InUse(req.Identity.Edge)
 	}
 	return err

@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,10 @@ import (
 
 // reconnectGrace is how long a closed connection keeps out a copy that is waiting, so that a reload does not let it in.
 const reconnectGrace = 2 * time.Second
+
+// maxProbes bounds the probes of one claim. A connection can arrive during a probe, even from a host that has lost
+// power, if a gateway has been slow with its handshake.
+const maxProbes = 3
 
 // errContested is no refusal, because the other run has not been probed. The edge's next attempt does that.
 var errContested = errors.New("another run of this edge has a connection")
@@ -30,24 +35,43 @@ func areRivals(a, b *enroll.Identity) bool {
 }
 
 // claim takes a step of a gateway, and returns the run that holds the enrollment here.
-func (c *Control) claim(ctx context.Context, req *enroll.Request) enroll.Run {
+func (c *Control) claim(ctx context.Context, req *enroll.Request) (enroll.Run, error) {
 	id := &req.Identity
 	if !counts(c.edges.Load().View().Get(id.Edge).verify(id)) { // its declaration is refused with the reason
-		return ""
+		return "", nil
 	}
-	rivals := c.edgeConns.matching(id.Edge, func(other *enroll.Identity) bool { return areRivals(id, other) })
 	switch req.Claim {
 	case enroll.Probe:
-		c.edgeConns.probe(ctx, id.Edge, rivals, req.Waiting)
+		return c.edgeConns.liveHolder(ctx, id, req.Waiting)
 	case enroll.Evict:
+		_, rivals := c.edgeConns.holder(id, req.Waiting)
 		c.edgeConns.drop(id.Edge, rivals...)
 	}
-	return c.edgeConns.holder(id, req.Waiting)
+	run, _ := c.edgeConns.holder(id, req.Waiting)
+	return run, nil
 }
 
-// holder returns a run that is connected with an enrollment, preferably a rival of id. Without one, a run that
-// has just left counts if id is waiting.
-func (all *edgeConns) holder(id *enroll.Identity, waiting bool) (run enroll.Run) {
+// liveHolder is holder, but names a connected rival only if it has responded, because the gateway then refuses id as a clone.
+func (all *edgeConns) liveHolder(ctx context.Context, id *enroll.Identity, waiting bool) (enroll.Run, error) {
+	for range maxProbes {
+		run, rivals := all.holder(id, waiting)
+		if len(rivals) == 0 {
+			return run, nil
+		}
+		live, err := all.probe(ctx, id.Edge, rivals, waiting)
+		if err != nil {
+			return "", err
+		}
+		if live {
+			return run, nil
+		}
+	}
+	return "", errContested
+}
+
+// holder returns a run that is connected with an enrollment, preferably a rival of id, and the open connections of
+// all rivals. Without a connected run, one that has just left counts if id is waiting.
+func (all *edgeConns) holder(id *enroll.Identity, waiting bool) (run enroll.Run, rivals []*remoting.Conn) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.claimed = true
@@ -58,24 +82,25 @@ func (all *edgeConns) holder(id *enroll.Identity, waiting bool) (run enroll.Run)
 				run = other.Run
 			}
 		case rival:
-			return other.Run
-		case other.Run == id.Run:
+			run, rivals = other.Run, append(rivals, conn)
+		case other.Run == id.Run && len(rivals) == 0:
 			run = id.Run
 		}
 	}
-	return run
+	return run, rivals
 }
 
 // inUse reports whether another live run has the enrollment whose key a request would replace.
-func (c *Control) inUse(ctx context.Context, id *enroll.Identity) bool {
+func (c *Control) inUse(ctx context.Context, id *enroll.Identity) (bool, error) {
 	return c.edgeConns.probe(ctx, id.Edge, c.edgeConns.matching(id.Edge, func(other *enroll.Identity) bool {
 		return areRivals(id, other) || id.Run == "" && sameEnrollment(id, other)
 	}), false)
 }
 
 // probe reports whether a live process has one of the connections, and otherwise closes them. An open connection
-// alone proves nothing, because its host may have lost power.
-func (all *edgeConns) probe(ctx context.Context, edge string, conns []*remoting.Conn, waiting bool) bool {
+// alone proves nothing, because its host may have lost power. If ctx ends first, as it does when this master
+// stops or is deposed, probe returns an error, and the caller must draw no conclusion.
+func (all *edgeConns) probe(ctx context.Context, edge string, conns []*remoting.Conn, waiting bool) (bool, error) {
 	calls, cancel := context.WithTimeout(ctx, enroll.ProbeTimeout(waiting))
 	defer cancel()
 	var responded atomic.Bool
@@ -91,8 +116,12 @@ func (all *edgeConns) probe(ctx context.Context, edge string, conns []*remoting.
 		})
 	}
 	probes.Wait()
-	if !responded.Load() && ctx.Err() == nil {
-		all.drop(edge, conns...)
+	if responded.Load() {
+		return true, nil
 	}
-	return responded.Load()
+	if ctx.Err() != nil {
+		return false, fmt.Errorf("cannot tell whether edge %s is connected: %w", edge, context.Cause(ctx))
+	}
+	all.drop(edge, conns...)
+	return false, nil
 }

@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -59,5 +61,37 @@ func TestDeposedMasterIsNoCloneAndNoRollback(t *testing.T) {
 				t.Fatalf("frozen %t: the core lists %+v, %v", frozen, list, err)
 			}
 		}
+	})
+}
+
+func TestSuccessorIsNoCloneAtABrokerThatStopsWhileItProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, site := &securedPair{securedSite: newSecuredSite(t)}, memnet.NewSite(time.Millisecond)
+		ip := netip.MustParseAddr("127.0.0.1")
+		core := site.Boot(ip)
+		nodetest.Start(t, core, t.TempDir(), "roles=namesrv", securedAccess, "gateway.listen="+pairGateway, "gateway.authority="+p.file)
+		p.core = nodetest.Start(t, core, p.coreDir, "roles=broker", securedAccess)
+		p.admin = connect(t, client.Options{Network: core, Signer: signature.NewSigner(signature.Credentials{AccessKey: "admin", SecretKey: "secret"})})
+		p.hosts = declaredHosts(t, nil, "cluster={members: [a=127.0.0.2, b=127.0.0.3], witness: c=127.0.0.4}", shortBackoff)
+		for _, h := range p.hosts {
+			ip = ip.Next()
+			h.options.Network = site.Boot(ip)
+		}
+		p.start(upstreamKey + "token=" + p.newToken("site", 1).Text())
+		master, slave := p.roles()
+		p.forward(master)
+
+		defer master.options.Network.(*memnet.Host).Pause()()
+		slave.await(replica.Serving)
+		time.AfterFunc(enroll.ProbeTimeout(false)/2, p.core.Stop)
+		for range 500 {
+			time.Sleep(10 * time.Millisecond)
+			problems := strings.Join(slave.Sidecar().Status().Problems, "\n")
+			if strings.Contains(problems, "another sidecar") {
+				t.Fatal(problems)
+			}
+		}
+		nodetest.Start(t, core, p.coreDir, "roles=broker", securedAccess)
+		p.forward(slave)
 	})
 }
