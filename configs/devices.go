@@ -106,7 +106,7 @@ type TailFiles struct {
 	From string `koanf:"from" default:"beginning" oneof:"beginning,end"`
 	// Log format: plain text, CRI (containerd and CRI-O), or Docker's json-file driver.
 	Format string `koanf:"format" default:"text" oneof:"text,cri,docker"`
-	// Regular expression for the first line of a message. Other lines are joined to the line before.
+	// Regular expression for the first line of a message. The lines after a match are joined to it.
 	MultilineStart string `koanf:"multiline_start"`
 	// How long a multi-line message waits for another line.
 	MultilineTimeout Duration `koanf:"multiline_timeout" default:"2s"`

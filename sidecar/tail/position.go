@@ -35,6 +35,8 @@ type cursor struct {
 	Offset int64 `json:"offset"` // all lines before it are stored
 	// Ahead is the same for each stream that is further, because a message of another one is incomplete.
 	Ahead [streamCount]int64 `json:"ahead,omitzero"`
+	// Joining marks the streams whose position is inside a multi-line message, as after a cut at the size limit.
+	Joining [streamCount]bool `json:"joining,omitzero"`
 }
 
 // A position is the saved state of a file: how to recognize it, and how much of it is stored. The inode

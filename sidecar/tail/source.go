@@ -28,7 +28,7 @@ type Source struct {
 	FromEnd bool // skip the existing content when a pattern is used for the first time
 	Format  Format
 
-	// MultilineStart matches the first line of a message; other lines are joined to the one before.
+	// MultilineStart matches the first line of a message; the lines after it are joined to it.
 	// If it is nil, each line is a message.
 	MultilineStart   *regexp.Regexp
 	MultilineTimeout time.Duration // how long a message waits for another line; default 2 s

@@ -30,6 +30,7 @@ type draft struct {
 	start, end int64
 	time       string
 	partial    bool // its last line is incomplete
+	multiline  bool // it belongs to a message whose first line matches MultilineStart
 }
 
 // A splitter turns file content into records. It keeps nothing between calls but buffers: an incomplete
@@ -43,9 +44,10 @@ type splitter struct {
 
 	records []record
 	drafts  [streamCount]draft
-	stored  cursor // as of the start of the call
-	next    int64  // offset of the first line that is in no record or draft
-	bodies  []byte // of records that are no slice of the content
+	joining [streamCount]bool // see cursor
+	stored  cursor            // as of the start of the call
+	next    int64             // offset of the first line that is in no record or draft
+	bodies  []byte            // of records that are no slice of the content
 	decoded []byte
 }
 
@@ -67,6 +69,7 @@ func (s *splitter) window() int { return s.maxSpan() + (s.lineLimit()+8)*s.encod
 // It reports whether it has looked at all of the data.
 func (s *splitter) split(data []byte, from cursor, final bool) (exhausted bool) {
 	s.records, s.bodies, s.stored, s.next = s.records[:0], s.bodies[:0], from, from.Offset
+	s.joining = from.Joining
 	for i := range s.drafts {
 		s.drafts[i].open = false
 	}
@@ -105,25 +108,41 @@ func (s *splitter) parse(line []byte, cut bool) fragment {
 	return s.source.Format.parse(line)
 }
 
-// add consumes the line from s.next to end.
+// add consumes the line from s.next to end. Recovered lines of a multi-line source are joined again, because only
+// that shows whether the next line continues a message; flush leaves them out.
 func (s *splitter) add(f fragment, end int64, cut bool) {
-	if stored := max(s.stored.Ahead[f.stream], s.recovered[f.stream].offset); s.next < stored {
-		s.next = min(end, stored) // the line may have grown since it was stored
-		return
+	d, pattern := &s.drafts[f.stream], s.source.MultilineStart
+	stored := max(s.stored.Ahead[f.stream], s.recovered[f.stream].offset)
+	if s.next < stored {
+		end = min(end, stored) // the line may have grown since it was stored
+		if pattern == nil || s.next < s.stored.Ahead[f.stream] {
+			s.next = end
+			return
+		}
 	}
-	d, multiline := &s.drafts[f.stream], s.source.MultilineStart
-	if d.open && !d.partial && multiline.Match(f.text) { // only multi-line drafts stay open after a whole line
+	starts := pattern != nil && pattern.Match(f.text)
+	switch {
+	case !d.open:
+	case starts && !d.partial:
 		s.flush(f.stream, false)
-	} else if d.open && len(d.text)+len(d.separator())+len(f.text) > s.maxLine {
+	case len(d.text)+len(d.separator())+len(f.text) > s.maxLine:
 		s.flush(f.stream, d.partial || len(f.text) > 0)
+		s.joining[f.stream] = d.multiline // also at an empty line
+	case d.start < stored && s.next >= stored: // its timeout had ended it
+		s.flush(f.stream, d.partial)
 	}
 	if d.open {
 		d.text = append(append(d.text, d.separator()...), f.text...)
+		d.multiline = d.multiline || !f.partial && pattern != nil && pattern.Match(d.text) // a first line in several parts
 	} else {
 		d.open, d.text, d.start, d.time = len(f.text) > 0, append(d.text[:0], f.text...), s.next, f.time
+		d.multiline = starts || pattern != nil && s.joining[f.stream]
+		if !d.open { // an empty line can begin a message too
+			s.joining[f.stream] = d.multiline
+		}
 	}
 	d.end, d.partial = end, f.partial
-	if cut || !f.partial && multiline == nil {
+	if cut || !f.partial && !d.multiline {
 		s.flush(f.stream, cut)
 	}
 	s.next = end
@@ -152,6 +171,7 @@ func (s *splitter) flush(of stream, continued bool) {
 		return
 	}
 	resume, text := s.cursor(), d.text
+	s.joining[of] = continued && d.multiline
 	if !continued {
 		text = bytes.TrimRight(text, "\n")
 	}
@@ -167,7 +187,7 @@ func (s *splitter) flush(of stream, continued bool) {
 		if n < len(text) {
 			after = progress{d.start, piece + 1}
 		}
-		if stored := s.recovered[of]; d.start != stored.offset || piece >= stored.pieces {
+		if stored := s.recovered[of]; d.start > stored.offset || d.start == stored.offset && piece >= stored.pieces {
 			s.records = append(s.records, record{text[:n], d.start, piece, of, d.time, continued || n < len(text), after, resume})
 		}
 		text = text[n:]
@@ -176,7 +196,7 @@ func (s *splitter) flush(of stream, continued bool) {
 
 // cursor returns the position after all records so far.
 func (s *splitter) cursor() cursor {
-	c := cursor{Offset: s.next}
+	c := cursor{Offset: s.next, Joining: s.joining}
 	for i := range s.drafts {
 		c.Ahead[i] = s.next
 		if d := &s.drafts[i]; d.open {

@@ -39,6 +39,26 @@ var samples = map[string]sample{
 		start: `^\d`, content: " orphan\n1 a\n at b\n\n at c\n\n2 d\n3 is long enough\n to be cut here\n4\n",
 		want: []string{": orphan", ":1 a\n at b\n\n at c", ":2 d", ":3 is long enough+", ": to be cut here", ":4"},
 	},
+	"before a first match": {start: `^\d`, content: "a\n\nb\n1\nc\n", want: []string{":a", ":b", ":1\nc"}},
+	"long line before a first match": {
+		start: `^\d`, content: strings.Repeat("x", 25) + "\na\nb\n",
+		want: []string{":" + strings.Repeat("x", 24) + "+", ":x", ":a", ":b"},
+	},
+	"rest of a long message": {
+		start: `^\d`, content: "1 is long enough\n to be cut\n a\n b\n2 has exactly this limit\n\n c\n d\n",
+		want: []string{":1 is long enough+", ": to be cut\n a\n b", ":2 has exactly this limit", ": c\n d"},
+	},
+	"paragraphs": {start: `^$`, content: "a\nb\n\nc\nd\n\ne\nf\n", want: []string{":a", ":b", ":c\nd", ":e\nf"}},
+	"CRI before a first match": {
+		format: CRI, start: `^\d\d`,
+		content: cri("stderr P 1", "stdout P a", "stderr F 2", "stdout F 34", "stdout F b", "stderr F c", "stdout F d"),
+		want:    []string{"stdout:a34", "stdout:b", "stdout:d", "stderr:12\nc"},
+	},
+	"Docker before a first match": {
+		format: Docker, start: `^\d`,
+		content: docker("stdout", "1\n") + docker("stderr", "a\n") + docker("stderr", "b\n") + "x\ny\n" + docker("stdout", "c\n"),
+		want:    []string{"stderr:a", "stderr:b", ":x", ":y", "stdout:1\nc"},
+	},
 	"CRI": {
 		format:  CRI,
 		content: cri("stdout P a", "stderr P x", "stdout F  b", "stdout P c", "stderr F:more y", "stdout F", "stdout F ") + "no stdout F line\n",
@@ -115,6 +135,23 @@ func TestMultilineMessageEndsAtItsTimeoutOrWithItsFile(t *testing.T) {
 	h.rename()
 	h.write("app.log", "3\n")
 	h.expect("1\n a", "2")
+}
+
+func TestLinesThatContinueNothingDoNotWait(t *testing.T) {
+	h := sample{start: `^\d`}.host(t)
+	h.write("app.log", "a\nb\n1\n")
+	h.expect("a", "b")
+	h.idle()
+	h.write("app.log", "c\nd\n2\n")
+	h.expect(strings.Fields("a b 1 c d")...)
+	h.ahead += 2 * time.Minute
+	h.read()
+	h.kill()
+	h.write("app.log", "e\nf\n3\n")
+	h.expect(strings.Fields("a b 1 c d 2 e f")...)
+	h.rename()
+	h.write("app.log", "g\nh\n")
+	h.expect(strings.Fields("a b 1 c d 2 e f 3 g h")...)
 }
 
 func TestPartialLineDoesNotHoldBackTheOtherStreamOrGrowWithoutBound(t *testing.T) {
