@@ -219,6 +219,8 @@ func TestLiveTrackBorrowsAWitness(t *testing.T) {
 func TestEachTrackIsTheOthersWitness(t *testing.T) {
 	for _, order := range []streams.Order{streams.OrderKey, streams.OrderNone, streams.LatestWins} {
 		withWebhook(t, streams.Policy{Order: order}, func(_ *testing.T, s *site, r *refuser) {
+			s.tune(func(u *Upstream) { u.Limit.Messages = 1 }) // so that the backlog lasts under any order
+			s.reload()
 			s.put("t", "good", 200)
 			pass(5 * time.Second)
 			s.put("t", "bad", 1)

@@ -78,6 +78,8 @@ type activity struct {
 	// the messages that were settled since the rejection before.
 	settledRun  int64 // since the last rejection
 	maxInFlight int64 // 0: no limit
+
+	roundReach int // messages that are read for a batch, or 0 for no limit; see cutToRound
 }
 
 func newForwarder(l *lane, q *spool.Queue) *forwarder {

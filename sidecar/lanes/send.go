@@ -41,6 +41,7 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 		rest = 0
 	}
 	f.lock()
+	f.cutToRound(t, pending)
 	f.notBefore = later(f.notBefore, time.Now().Add(rest))
 	if pipelined {
 		f.starting = false
@@ -113,6 +114,8 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 		f.queue.Watch(f.due.Load(), &f.watch)
 	}
 	t.policy, t.previous, t.settled = f.lane.set.o.Policy(f.queue.Topic()), f.last[track], make(chan struct{})
+	t.backlog = t.to-t.from > fewMessages
+	t.limit.Messages = min(t.limit.Messages, cmp.Or(f.roundReach, t.limit.Messages))
 	if t.sender.BatchLimit != nil {
 		t.maxOutgoing = t.sender.BatchLimit()
 		read := t.maxOutgoing
@@ -315,6 +318,7 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 	batch.Continues, batch.Probe, batch.Borrowed = t.previous != nil, t.looksAhead, t.borrowed
 	batch.MaySetAside = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
 	if f.queue.Topic() != message.TopicTrace {
+		batch.MayShorten, batch.Backlog = true, t.backlog
 		return t.start(batch)
 	}
 	if n, err := t.sender.QueuesOf(t.ctx, t.route.topic); n == 0 {

@@ -60,8 +60,9 @@ type transmission struct {
 	fates       []fate  // of the messages from span.from on
 	superseded  []int32 // record sizes of those with that fate
 	outgoing    int     // number of those that are sent
-	maxOutgoing int     // see forward.Features.BatchLimit
+	maxOutgoing int     // that one round trip carries, or 0; see forward.Features.BatchLimit and cutToRound
 	full        bool    // the permit's limit has left messages for the next batch
+	backlog     bool    // see forward.Batch
 	looksAhead  bool    // see forward.Batch
 	borrowed    int64   // offset of a distant message of the other track, or 0; see addDistant
 
@@ -236,6 +237,9 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 	wire, first := t.sender.Stats().WireBytes, false
 	t.locked(func(s *scheduler) {
 		if sent, ok := pending.(*forward.Transfer); ok && !t.sentAt.IsZero() && !sent.Partial() {
+			if sent.Len() < t.messages {
+				t.leaveLocked(&b, sent.Len())
+			}
 			first = s.compression == 0 && t.sentAt.Sub(t.since) > headStart
 			s.compression = min(max(float64(t.bytes)/float64(cmp.Or(int64(sent.WireBytes), t.bytes+1)), 1), maxCompression)
 			t.load = int64(float64(t.load) * min(t.compression/s.compression, 1)) // or too high an estimate would pass for a wide link

@@ -62,6 +62,8 @@ type kind struct {
 	hidesLoss bool
 	// closesAtOversized is set if the server has no response for an oversized message.
 	closesAtOversized bool
+	// unordered gives the streams the order none. relayed has the routes make pushes to Loki of all messages.
+	unordered, relayed bool
 	// refusals are the responses of a refusingCluster; nil if the kind's runs use none.
 	refusals []refusal
 }
@@ -88,6 +90,12 @@ var refusingKinds = []kind{
 	refusing("mqtt311", mqtt311Refusals),
 	refusing("webhook", httpRefusals),
 	refusing("webhook-lines", httpRefusals),
+}
+
+// roundKinds send several messages in each round trip to a server that takes single ones.
+var roundKinds = []kind{
+	{name: "refusing-unordered", start: startWebhook("single"), readFrame: readChunk, hidesLoss: true, refusals: httpRefusals, unordered: true},
+	{name: "refusing-relayed", start: startWebhook("single"), readFrame: readChunk, hidesLoss: true, refusals: httpRefusals, relayed: true},
 }
 
 func refusing(name string, refusals []refusal) kind {

@@ -93,7 +93,7 @@ func (w *webhook) ServeHTTP(resp http.ResponseWriter, r *http.Request) {
 			code, bodies = refused.code, refused.stores.of(bodies)
 		}
 		for _, body := range bodies {
-			w.records = append(w.records, record{strings.TrimPrefix(r.URL.Path, "/events/"), w.name, time.Now(), body})
+			w.records = append(w.records, record{strings.Split(r.URL.Path, "/")[2], w.name, time.Now(), body})
 		}
 		if code == 0 {
 			panic(http.ErrAbortHandler)
@@ -102,7 +102,17 @@ func (w *webhook) ServeHTTP(resp http.ResponseWriter, r *http.Request) {
 	}
 }
 
+const lokiPath = "/loki/api/v1/push"
+
 func (w *webhook) bodiesOf(r *http.Request) (bodies [][]byte, err error) {
+	if strings.HasSuffix(r.URL.Path, lokiPath) {
+		var push struct{ Streams []string }
+		err = json.NewDecoder(r.Body).Decode(&push)
+		for _, body := range push.Streams {
+			bodies = append(bodies, []byte(body))
+		}
+		return bodies, err
+	}
 	if w.format != configs.FormatLines {
 		body, err := io.ReadAll(r.Body)
 		return [][]byte{body}, err

@@ -54,6 +54,7 @@ type history struct {
 	letters    []deadletters.Letter
 	// What a reported range can excuse in this run.
 	mayDuplicate, mayReorder bool
+	unordered                bool     // the streams promise no order
 	mayLose                  []string // topics
 }
 
@@ -93,7 +94,7 @@ func (h *history) check() verdict {
 		if !s.acknowledged {
 			continue
 		}
-		if h.checkCount(&v, s, arrivals[s]); len(arrivals[s]) == 0 {
+		if h.checkCount(&v, s, arrivals[s]); len(arrivals[s]) == 0 || h.unordered {
 			continue
 		}
 		k := key{s.topic, s.key}

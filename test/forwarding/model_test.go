@@ -72,7 +72,7 @@ func seedsOf(k kind) (list []int) {
 }
 
 func TestModel(t *testing.T) {
-	for _, k := range slices.Concat(kinds, refusingKinds) {
+	for _, k := range slices.Concat(kinds, refusingKinds, roundKinds) {
 		for _, seed := range seedsOf(k) {
 			t.Run(fmt.Sprint(k.name, "/", seed), func(t *testing.T) {
 				natstest.Bubble(t, func(t *testing.T) { runModel(t, k, uint64(seed)) })
@@ -136,13 +136,13 @@ func runModel(t *testing.T, k kind, seed uint64) {
 
 func newModel(t *testing.T, k kind, rng *rand.Rand) *model {
 	m := &model{t: t, kind: k, network: memnet.New(), sendsOversized: rng.IntN(3) > 0}
-	m.history = history{ranges: map[upstream.Range]bool{}, mayDuplicate: !k.deduplicates, mayReorder: !k.keepsOrder}
+	m.history = history{ranges: map[upstream.Range]bool{}, mayDuplicate: !k.deduplicates, mayReorder: !k.keepsOrder, unordered: k.unordered}
 	m.clusters = []cluster{m.startCluster("east", linkHost, rng), m.startCluster("west", linkHost, rng)}
 	m.sendsBad = k.refusals != nil && rng.IntN(4) > 0
 	m.link = newLink(t, m.network, k, pick[time.Duration](rng, 1, 20, 100, 300)*time.Millisecond)
 	m.config = config{
 		upstream: m.newName("core"), cluster: m.clusters[0], host: linkHost, canary: startApache(t, m.network, "canary", localHost), canaryHost: localHost,
-		batchMessages: pick(rng, batchSizes...), timeout: "10s", shortRetention: rng.IntN(4) == 0,
+		batchMessages: pick(rng, batchSizes...), timeout: "10s", shortRetention: rng.IntN(4) == 0, unordered: k.unordered, relayed: k.relayed,
 	}
 	t.Logf("latency %v, batches of %d, short retention: %t", m.link.latency, m.config.batchMessages, m.config.shortRetention)
 	m.sidecar = newSidecar(t, m.link)

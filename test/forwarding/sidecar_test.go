@@ -51,6 +51,8 @@ type config struct {
 	canaryHost string
 	spare      cluster // the failover upstream; nil: none
 	added      string  // name of a third, unreachable upstream that gets all topics; empty: none
+
+	unordered, relayed bool // see kind
 }
 
 func (c config) text() ([]byte, error) {
@@ -70,17 +72,26 @@ func (c config) text() ([]byte, error) {
 		upstreams[c.added] = object{"kind": "rocketmq", "namesrv": []string{unreachableHost + ":1"}}
 		lanes = append(lanes, object{"topics": topics, "upstream": c.added})
 	}
+	streams := []object{
+		{"name": readings, "topics": []string{readings}, "order": "key", "compression": "zstd"},
+		{"name": metrics, "topics": []string{metrics}, "max_messages": 150, "when_full": "drop-oldest"},
+	}
+	if c.unordered {
+		streams[0]["order"], streams[1]["order"] = "none", "none"
+	}
+	if c.relayed {
+		for _, lane := range lanes[:2] {
+			lane["body"] = `{"streams":[{body|json}]}`
+			lane["set"] = []string{"HTTP_RELAY_REQUEST=POST " + lokiPath}
+		}
+	}
 	store := object{"segment": "256KiB", "index": false}
 	if c.shortRetention {
 		store["max_age"] = "1s"
 	}
 	return json.Marshal(object{"roles": []string{"sidecar"}, "sidecar": object{
-		"store": store, "max_message": "64KiB", "upstreams": upstreams, "lanes": lanes,
+		"store": store, "max_message": "64KiB", "upstreams": upstreams, "lanes": lanes, "streams": streams,
 		"doors": object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
-		"streams": []object{
-			{"name": readings, "topics": []string{readings}, "order": "key", "compression": "zstd"},
-			{"name": metrics, "topics": []string{metrics}, "max_messages": 150, "when_full": "drop-oldest"},
-		},
 	}})
 }
 

@@ -95,6 +95,10 @@ type Batch struct {
 	Borrowed int64
 	// MaySetAside says that the caller obeys Result.SetAside.
 	MaySetAside bool
+	// MayShorten says that the caller obeys Transfer.Len.
+	MayShorten bool
+	// Backlog says that more than a few messages of the source wait.
+	Backlog bool
 	// KeepKeyOrder forbids a probe to pass a message of its own key.
 	KeepKeyOrder bool
 	// Unrefused says that the messages of a source that is not spooled have only waited, and are no dead letters.

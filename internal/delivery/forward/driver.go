@@ -56,6 +56,9 @@ type Caps struct {
 	// Pipelined means that the next request may be sent before this one has its response. Otherwise Send waits for
 	// the response, and messages that it leaves without an error go into the next request.
 	Pipelined bool
+	// Rounds means that a request has as many messages as one round trip can carry, which depends on those. If the
+	// caller allows it, the batch ends after the first that succeeds.
+	Rounds bool
 	// Unlocked means that Send does not use the State, so that earlier batches can settle while it waits.
 	Unlocked bool
 	// Probes means that a message may be sent ahead of earlier ones. The driver must obey Slot.Remembered.

@@ -181,6 +181,9 @@ func (t *Transfer) recordStored(r *request, accepted int) {
 			s := t.State.searching()
 			s.storedTo, s.itemized = max(s.storedTo, slot.Offset+1), s.itemized || !t.Probe
 			s.cover = cover{s.storedTo, t.attempt, time.Now()}
+			if t.Probe || r.caps.Series == nil {
+				s.nearGood = max(s.nearGood, slot.Offset+1)
+			}
 		}
 		if t.State.search != nil && slot.Stored() {
 			t.exonerate(slot.Offset)

@@ -51,7 +51,12 @@ func (s *State) remember(accepted, rest []Slot, caps Caps) {
 	}
 	for i, slot := range rest {
 		switch {
-		case slot.Status == Unknown, i == 0 && !s.failed && Rejection(slot.Err) != nil: // the latter is now the caller's
+		case i == 0 && !s.failed && Rejection(slot.Err) != nil: // it is now the caller's
+			s.forgetOutcome(slot.Offset)
+		case slot.Status == Unknown && caps.Rounds && Rejection(slot.Err) != nil: // a part of it may be stored
+			slot.FirstCopy = false
+			s.rememberOutcome(slot)
+		case slot.Status == Unknown:
 			s.forgetOutcome(slot.Offset)
 		case slot.Status != Unsent && s.memory.generation == caps.Generation && (caps.Pipelined || slot.Offset < s.Sent || caps.Probes && Rejection(slot.Err) != nil):
 			s.rememberOutcome(slot)

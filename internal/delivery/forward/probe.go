@@ -81,7 +81,7 @@ func (s *search) origin() int64 {
 	if s.experiment.refusal.scans() {
 		return max(s.experiment.offset+1, s.probedTo)
 	}
-	return max(s.experiment.offset+1, s.storedTo)
+	return max(s.experiment.offset+1, s.nearGood)
 }
 
 // renewCandidates lets the messages that have failed be probes again, because the receiver may have changed.

@@ -52,6 +52,7 @@ type search struct {
 	to       int64 // a message before this offset is refused
 	closedTo int64 // the messages before it were in flight when the peer closed the connection
 	storedTo int64 // offset after the last message that was stored ahead of an earlier one
+	nearGood int64 // like storedTo, without the messages that may have gone ahead as another series
 	cover    cover
 	delayed  delayed
 	failed   map[int64]failure // by offset

@@ -228,6 +228,9 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 		st.searching().to = t.requestedTo
 		return nil
 	}
+	if err == nil && r.caps.Rounds && t.MayShorten && !slots[0].Remembered {
+		t.slots = t.slots[:t.next]
+	}
 	return err
 }
 
@@ -259,6 +262,9 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 	}
 	return end, nil
 }
+
+// Len returns the number of messages in the batch. Start may have shortened it, and the rest then begins the next one.
+func (t *Transfer) Len() int { return len(t.slots) }
 
 // Partial reports whether Start has left messages unsent.
 func (t *Transfer) Partial() bool { return t.stopped != nil }

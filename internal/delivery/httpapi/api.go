@@ -1,5 +1,6 @@
 // Package httpapi knows the write APIs of HTTP servers. Each has one file, which says how to recognize its requests,
-// how the relay responds to its clients, and which response confirms a delivery. Nothing depends on an error's text.
+// how the relay responds to its clients, how requests are joined, and which response confirms a delivery.
+// Nothing depends on an error's text.
 package httpapi
 
 import (
@@ -8,6 +9,8 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // An API is one kind of write request.
@@ -21,6 +24,9 @@ type API struct {
 	prepare     func(*url.URL)                            // optional; see Prepare
 	invalid     func(status int, header http.Header) bool // optional; see MeansInvalidData
 	memory      func(*Request) int                        // optional; see AcknowledgeMemory
+
+	part        func(r *Request, plain []byte, maxPlain int) *Part // optional; see Part
+	seriesField protowire.Number                                   // of remote write; see Lookup
 }
 
 // Of returns the API of a request, which is Other if no specific one fits.

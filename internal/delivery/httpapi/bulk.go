@@ -22,6 +22,7 @@ var bulk = &API{
 	acknowledge: acknowledgeBulk,
 	memory:      (*Request).streamMemory,
 	prepare:     widenFilter,
+	part:        bulkPart,
 	confirm: func(r *Request, resp *Response) Report {
 		return matchResults(SplitActions(r.PlainBody()), readSummary(resp.Body, resp.Progress))
 	},
@@ -59,6 +60,22 @@ func SplitActions(body []byte) (actions []Action) {
 		actions, body = append(actions, Action{name, body[:len(body)-len(rest)]}), rest
 	}
 	return actions
+}
+
+// bulkPart requires the last action's document, because the next request's action would be taken for it. All requests are one
+// series, since an action can name any index.
+func bulkPart(_ *Request, body []byte, _ int) *Part {
+	actions := SplitActions(body)
+	if actions == nil {
+		return nil
+	}
+	last := actions[len(actions)-1]
+	if last.Name != "delete" && !bytes.Contains(bytes.TrimSpace(last.Text), []byte("\n")) {
+		return nil
+	}
+	p := linesPart("bulk", bytes.TrimSpace(body))
+	p.Actions = len(actions)
+	return p
 }
 
 // widenFilter replaces filter_path by the narrowest filter that leaves a result for each action.

@@ -1,8 +1,10 @@
 package httpapi
 
 import (
+	"bytes"
 	"net/http"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -11,6 +13,7 @@ var influxDB = &API{
 	recognizes:  isInfluxWrite,
 	acknowledge: acknowledgeWithoutContent,
 	confirm:     confirmWithoutContent,
+	part:        influxPart,
 }
 
 var influxPath = regexp.MustCompile(`/api/(v2/write|v3/write_lp)/?$`)
@@ -25,4 +28,42 @@ func probeInfluxDB(path string) (Acknowledgement, bool) {
 		return successInJSON(`{"name":"sluice","status":"pass"}`), true
 	}
 	return Acknowledgement{Status: http.StatusNoContent, Header: http.Header{"X-Influxdb-Version": {"unknown"}}}, path == "/ping"
+}
+
+// influxPart requires timestamps. InfluxDB gives one time to all points of a request that have none, and so keeps only one of each series.
+func influxPart(r *Request, body []byte, _ int) *Part {
+	for rest := body; len(rest) > 0; {
+		n := timedPoint(rest)
+		if n == 0 {
+			return nil
+		}
+		rest = rest[n:]
+	}
+	query := r.URL.Query()
+	return linesPart("influxdb "+query.Get("db")+query.Get("bucket"), body)
+}
+
+// timedPoint returns the length of the first point, empty line or comment. It returns 0 if a point lacks its timestamp, or
+// if a quote or an escape would continue into the next request. A string field may contain line breaks.
+func timedPoint(text []byte) int {
+	n, spaces, quoted := len(text)-len(bytes.TrimLeft(text, " \t")), 0, false
+	for ; n < len(text) && (quoted || text[n] != '\n'); n++ {
+		switch c := text[n]; {
+		case c == '\\':
+			n++
+		case c == ' ':
+			spaces++
+		case c == '"' && spaces > 0: // it has no meaning in a tag
+			quoted = !quoted
+		}
+	}
+	if quoted || n > len(text) {
+		return 0
+	}
+	point := bytes.TrimSpace(text[:n])
+	_, err := strconv.ParseInt(string(point[bytes.LastIndexByte(point, ' ')+1:]), 10, 64)
+	if err != nil && len(point) > 0 && (point[0] != '#' || bytes.ContainsAny(point, `"\`)) {
+		return 0
+	}
+	return min(n+1, len(text))
 }

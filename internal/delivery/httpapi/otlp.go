@@ -11,7 +11,7 @@ import (
 )
 
 // otlp is OpenTelemetry's protocol. A success has an export response in protobuf or JSON, which may be empty.
-var otlp = &API{recognizes: isExport, acknowledge: acknowledgeOTLP, confirm: confirmExport}
+var otlp = &API{recognizes: isExport, acknowledge: acknowledgeOTLP, confirm: confirmExport, part: exportPart}
 
 var (
 	otlpPath   = regexp.MustCompile(`/v1\w*/(traces|metrics|logs|profiles)/?$`)
@@ -29,6 +29,16 @@ func acknowledgeOTLP(r *Request) Acknowledgement {
 		return Acknowledgement{Status: http.StatusOK, ContentType: "application/x-protobuf"}
 	}
 	return Acknowledgement{Status: http.StatusOK, ContentType: "application/json", Body: "{}\n"}
+}
+
+// exportPart refuses profiles with a dictionary, which their records refer to.
+func exportPart(r *Request, body []byte, _ int) *Part {
+	const resourcesField = 1
+	series := r.URL.Path + contentType(r.Header) + r.encoding() // those differ only between exporters
+	if isProtobuf(r.Header) {
+		return protobufPart(series, body, resourcesField)
+	}
+	return jsonPart(series, body)
 }
 
 func confirmExport(_ *Request, resp *Response) Report {

@@ -7,6 +7,7 @@ type field struct {
 	number  protowire.Number
 	bytes   []byte
 	integer uint64
+	raw     []byte // its whole encoding
 }
 
 // eachField visits the fields of a message, and reports whether that is well-formed.
@@ -17,7 +18,7 @@ func eachField(data []byte, visit func(field)) bool {
 			return false
 		}
 		_, _, tagSize := protowire.ConsumeTag(data)
-		f := field{number: number}
+		f := field{number: number, raw: data[:size]}
 		switch kind {
 		case protowire.BytesType:
 			f.bytes, _ = protowire.ConsumeBytes(data[tagSize:])
@@ -38,4 +39,8 @@ func findField(data []byte, number protowire.Number) (found field) {
 		}
 	})
 	return found
+}
+
+func appendField(dst []byte, number protowire.Number, value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(dst, number, protowire.BytesType), value)
 }

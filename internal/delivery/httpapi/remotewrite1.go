@@ -12,7 +12,13 @@ var remoteWrite1 = &API{
 	acknowledge: acknowledgeWithoutContent,
 	confirm:     func(*Request, *Response) Report { return Report{Outcome: Confirmed} },
 	invalid:     hasInvalidSamples,
+	seriesField: series1Field,
+	part: func(r *Request, body []byte, _ int) *Part {
+		return protobufPart(r.URL.Path, body, series1Field, metadataField)
+	},
 }
+
+const series1Field, metadataField = 1, 3
 
 // hasInvalidSamples reports whether a response is a receiver's 400, which has plain text. Another type comes from a proxy.
 func hasInvalidSamples(status int, h http.Header) bool {

@@ -21,6 +21,13 @@ var remoteWrite2 = &API{
 	memory:      snappyMemory,
 	confirm:     confirmWritten,
 	invalid:     func(status int, h http.Header) bool { return hasInvalidSamples(status, h) && hasCounts(h) },
+	seriesField: series2Field,
+	part: func(r *Request, body []byte, _ int) *Part {
+		if mergeSymbols([][]byte{body}) == nil {
+			return nil
+		}
+		return &Part{Series: r.URL.Path, records: body, assemble: mergeSymbols}
+	},
 }
 
 const (

@@ -2,16 +2,12 @@ package httpapi
 
 import (
 	"bytes"
-	"compress/gzip"
-	"compress/zlib"
 	"io"
 	"net/http"
 	"net/url"
 	"regexp"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/klauspost/compress/snappy"
 )
 
 // maxPlainBody bounds a decoded request.
@@ -34,35 +30,7 @@ func isProtobuf(h http.Header) bool { return strings.Contains(contentType(h), "p
 func (r *Request) encoding() string { return strings.ToLower(r.Header.Get("Content-Encoding")) }
 
 // PlainBody returns the body without its encoding, or nil if that is not possible.
-func (r *Request) PlainBody() []byte {
-	switch r.encoding() {
-	case "", "identity":
-		return r.Body
-	case "gzip":
-		return readDecoded(gzip.NewReader(bytes.NewReader(r.Body)))
-	case "deflate":
-		return readDecoded(zlib.NewReader(bytes.NewReader(r.Body)))
-	case "snappy":
-		size, err := snappy.DecodedLen(r.Body)
-		if err != nil || size >= maxPlainBody {
-			return nil
-		}
-		body, _ := snappy.Decode(nil, r.Body) // nil after an error
-		return body
-	}
-	return nil
-}
-
-func readDecoded(in io.Reader, err error) []byte {
-	if err != nil {
-		return nil
-	}
-	body, err := io.ReadAll(io.LimitReader(in, maxPlainBody))
-	if err != nil || len(body) == maxPlainBody {
-		return nil
-	}
-	return body
-}
+func (r *Request) PlainBody() []byte { return decode(r.encoding(), r.Body, maxPlainBody) }
 
 // recordBoundary matches a second line, a JSON array, or a second JSON object.
 var recordBoundary = regexp.MustCompile(`[\n\[]|}\s*{`)

@@ -16,49 +16,52 @@ const replayWarning = "; a replay also repeats the part that is stored"
 
 // judgeItems gives each message its own outcome. It returns an error if the actions do not correspond to the messages.
 func (r *request) judgeItems(resp *response) error {
-	switch sent := r.sentSlots(); len(sent) {
-	case 1:
-		r.judgeActions(resp, sent[0])
-	case len(resp.Items):
-		for i, slot := range sent {
-			slot.Status = forward.Stored
-			slot.Err = nil
-			if !isStored(resp.Items[i], slot) {
-				slot.Status, slot.Err = forward.Refused, r.itemError(resp, resp.Items[i], "")
-			}
-		}
-	default:
+	if len(r.members) == 1 {
+		r.judgeActions(resp, r.members[0], resp.Items)
+		return nil
+	}
+	actions := 0
+	for _, m := range r.members {
+		actions += m.actions
+	}
+	if actions != len(resp.Items) {
 		r.mark(forward.Unknown)
 		return classify(resp.but("has not stored all documents"), indexSettings)
+	}
+	items := resp.Items
+	for _, m := range r.members {
+		r.judgeActions(resp, m, items[:m.actions])
+		items = items[m.actions:]
 	}
 	return nil
 }
 
 // judgeActions settles a message with any number of actions. Its error is the one that a retry most likely cures.
-func (r *request) judgeActions(resp *response, slot *forward.Slot) {
-	rest := &remainder{key: r.key, offset: slot.Offset, certain: slot.FirstCopy}
+func (r *request) judgeActions(resp *response, m member, items []httpapi.Item) {
+	slot := m.slot
+	rest := &remainder{key: m.key, offset: slot.Offset, certain: slot.FirstCopy}
 	var mildest httpapi.Item
-	for i, item := range resp.Items {
+	for i, item := range items {
 		if isStored(item, slot) {
 			continue
 		}
 		if rest.missing == nil || finality(item) < finality(mildest) {
 			mildest = item
 		}
-		if r.rest != nil {
-			i = r.rest.missing[i]
+		if m.rest != nil {
+			i = m.rest.missing[i]
 		}
 		rest.missing = append(rest.missing, i)
 	}
 	switch {
 	case rest.missing == nil:
-		r.mark(forward.Stored)
-	case r.rest == nil && len(rest.missing) == len(resp.Items):
+		r.markMember(m, forward.Stored)
+	case m.rest == nil && len(rest.missing) == len(items):
 		slot.Status, slot.Err = forward.Refused, r.itemError(resp, mildest, "")
 	default:
 		slot.Status, slot.Err = forward.Unknown, r.itemError(resp, mildest, replayWarning)
-		slot.Partial = len(rest.missing) < len(resp.Items)
-		r.setRemainder(rest)
+		slot.Partial = len(rest.missing) < len(items)
+		r.memory().setRemainder(m, rest)
 	}
 }
 

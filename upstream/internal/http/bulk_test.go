@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 )
 
@@ -46,17 +47,13 @@ func indexing(documents ...string) string {
 	return "{\"index\":{}}\n" + strings.Join(documents, "\n{\"index\":{}}\n") + "\n"
 }
 
-func gzipped(text string) []byte {
-	c := call{header: http.Header{}, body: []byte(text)}
-	c.compress()
-	return c.body
-}
+func gzipped(text string) []byte { return httpapi.Encode("gzip", []byte(text)) }
 
 // Each good document is stored, and a second time only within a reported range. Exactly the messages with a bad one become dead letters.
 //
 //test:long
 func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range uint64(90) {
 		synctest.Test(t, func(t *testing.T) {
 			rng, lossy := rand.New(rand.NewPCG(seed, 0)), seed%3 == 0
 			x := &index{copies: map[string]int{}, cut: func() bool { return lossy && rng.IntN(8) == 0 }, statusOf: func(document string) int {
@@ -84,8 +81,21 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 					ms[i].SetProperty(httpprops.ContentEncoding, "gzip")
 				}
 			}
-			d := newServer(t, x.respond).driver(Options{URL: "/_bulk", Raw: seed%4 > 0, Gzip: seed%5 == 0})
+			respond := x.respond
+			if seed >= 60 { // joined requests
+				respond = slowly(respond)
+				for i := range ms {
+					ms[i].SetProperty(httpprops.RelayRequest, "POST")
+				}
+			}
+			d := newServer(t, respond).driver(Options{URL: "/_bulk", Raw: seed%4 > 0, Gzip: seed%5 == 0})
 			dead, waiting := deliver(t, d, ms)
+			if seed >= 60 && lossy { // a cut response is a new kind of failure, for which the joined messages are no witnesses
+				later := forwardtest.Spooled(30, 32) // an experiment takes two
+				later[0].Body, later[1].Body = []byte(indexing("later")), []byte(indexing("last"))
+				more, left := deliver(t, d, slices.Concat(ms[len(ms)-waiting:], later))
+				dead, waiting = append(dead, more...), left
+			}
 			if !slices.Equal(dead, slices.Compact(bad)) || waiting > 0 {
 				t.Errorf("seed %d: dead letters %v, want %v; %d wait", seed, dead, bad, waiting)
 			}

@@ -71,7 +71,7 @@ func (r *request) storedNothing(resp *response) bool {
 }
 
 func (r *request) hasOneRecord() bool {
-	return len(r.sentSlots()) == 1 && r.target == "" && !r.d.client.asReceived(r.call).MayHaveSeveralRecords()
+	return len(r.members) == 1 && r.target == "" && !r.d.client.asReceived(r.call).MayHaveSeveralRecords()
 }
 
 func (r *response) aboutURL() bool {

@@ -1,10 +1,10 @@
 // Package http is the driver for HTTP servers. Another sidecar's HTTP input keeps cursors, and so receives each
 // message once (cursor.go). Any other server receives at least once.
 //
-//	publisher.go ─▶ encode.go ─▶ client.go ─▶ pool.go ─▶ link
+//	publisher.go ─▶ round.go ─▶ encode.go, join.go ─▶ client.go ─▶ pool.go ─▶ link
 //	     └─ request.go ─▶ classify.go, limits.go; for a 2xx response, package httpapi, bulk.go and portal.go
 //
-// Each source has one request in flight. All locks but a source's State are leaves.
+// Each source has one round of requests in flight. All locks but a source's State are leaves.
 package http
 
 import (
@@ -55,11 +55,13 @@ type Driver struct {
 	destination string
 	client      *client
 
-	size       *sizeLimit
-	input      inputState
-	verified   verification
-	pages      pageHistory
-	remainders sync.Map // the []*remainder of a forward.Source
+	size     *sizeLimit
+	width    widthLimit
+	latency  latency
+	input    inputState
+	verified verification
+	pages    pageHistory
+	memories sync.Map // the *memory of a forward.Source
 }
 
 // New returns a Driver. It opens no connection.
@@ -74,7 +76,7 @@ func New(o Options) (*Driver, error) {
 		return nil, errors.New("url: must begin with https:// if TLS is configured")
 	}
 	o.Raw = o.Raw && !u.Input // it would take each line for the description of a message
-	d := &Driver{o: o, url: u, size: newSizeLimit(o.MaxBatchBytes)}
+	d := &Driver{o: o, url: u, size: newSizeLimit(o.MaxBatchBytes), width: widthLimit{width: firstWidth}}
 	d.pages = pageHistory{withoutPage: map[string]bool{}, withPage: map[forward.Source]forward.Range{}}
 	resource := sha256.Sum256([]byte(o.URL[len(u.Example.Scheme+"://"+u.Example.Host):])) // the path of a webhook is often its secret
 	d.destination = fmt.Sprintf("%s://%s %x", u.Example.Scheme, u.Server.Address, resource[:8])
@@ -104,14 +106,7 @@ func (d *Driver) Reset(forward.Remedy) { d.client.pool.disconnect() }
 // Features implements forward.Sender.
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
-		Destination: d.destination, Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, Link: d.client.pool.link,
+		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.client.pool.link,
 		Probe: d.probe, Verify: d.verify,
 	}
-}
-
-func (d *Driver) batchLimit() int {
-	if d.o.Lines || d.o.Raw || d.mayKeepCursors() {
-		return 0
-	}
-	return 1
 }

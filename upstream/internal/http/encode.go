@@ -2,14 +2,12 @@ package http
 
 import (
 	"bytes"
-	"compress/gzip"
 	"encoding/base64"
 	"encoding/json"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
@@ -174,18 +172,4 @@ func mediaType(body []byte) string {
 		return typeJSON
 	}
 	return typeText
-}
-
-var gzipWriters = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
-
-// compress replaces the body of a call.
-func (c *call) compress() {
-	var packed bytes.Buffer
-	w := gzipWriters.Get().(*gzip.Writer)
-	defer gzipWriters.Put(w)
-	w.Reset(&packed)
-	_, _ = w.Write(c.body) // a Buffer never fails
-	_ = w.Close()
-	c.body = packed.Bytes()
-	c.header.Set("Content-Encoding", "gzip")
 }

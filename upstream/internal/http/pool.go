@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	maxConns = 32
+	maxConns = 2 * maxWidth
 	// maxIdle is below the minute after which many proxies and NAT routers drop a connection.
 	maxIdle = 50 * time.Second
 )

@@ -42,7 +42,7 @@ func (r *request) checkPage(resp *response) error {
 			d.o.Logger.Warn("earlier responses were web pages, so a network's login page may have taken messages", "topic", source.Topic)
 			d.Ledger().Report(lost.Source, lost.From, lost.To, forward.CauseUpstreamLost)
 		}
-	case !d.pages.accept(forward.Range{Source: source, From: r.slots[0].Offset, To: r.slots[len(r.slots)-1].Offset + 1}):
+	case !d.pages.accept(forward.Range{Source: source, From: r.members[0].slot.Offset, To: r.members[len(r.members)-1].slot.Offset + 1}):
 		return refuse(", unlike before; " + advice + "; if the server has changed, restart the sidecar")
 	}
 	return nil

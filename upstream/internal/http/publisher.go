@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash"
 	"net/http"
 	"net/url"
 	"slices"
@@ -27,6 +28,8 @@ type publisher struct {
 	ctx context.Context
 	d   *Driver
 	t   *forward.Transfer
+
+	loaded *memory // nil until it is needed
 }
 
 // Open implements forward.Driver.
@@ -42,7 +45,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	if st := p.t.State; st.Ticket == 0 {
 		c, err := p.d.claimCursor(p.ctx, &st.Note)
 		if errors.Is(err, errNoCursors) {
-			caps := forward.Caps{Dedup: forward.DedupNone, Probes: true}
+			caps := forward.Caps{Dedup: forward.DedupNone, Probes: true, Rounds: true}
 			if p.replays(&ms[0]) {
 				caps.Series = relayTarget
 			}
@@ -63,27 +66,36 @@ func (p *publisher) hasGapRecords() bool {
 func (p *publisher) replays(m *message.Message) bool { return !p.d.url.Input && relayTarget(m) != "" }
 
 // Prepare implements forward.Publisher.
-func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forward.Request, err error) {
+func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
+	err := p.lookUp(ms, slots)
+	if err != nil {
+		return nil, err
+	}
+	r := &round{publisher: p, slots: slots}
+	if i := slices.IndexFunc(slots, func(s forward.Slot) bool { return !s.Remembered }); i > 0 {
+		r.slots = slots[:i]
+	} else if i == 0 {
+		err = r.fill(ms, slots)
+	}
+	p.memory().excuse(slots[len(r.slots):])
+	return r, err
+}
+
+// newRequest returns the request for the first of ms, and for those that share a batch of lines with it. seal must follow.
+func (p *publisher) newRequest(ms []message.Message, slots []forward.Slot) (_ *request, err error) {
 	d, st := p.d, p.t.State
-	r := &request{publisher: p, slots: slots, ticketed: st.Ticket != 0}
-	if slots[0].Remembered {
-		if i := slices.IndexFunc(slots, func(s forward.Slot) bool { return !s.Remembered }); i > 0 {
-			r.slots = slots[:i]
-		}
-		return r, nil
-	}
+	r := &request{publisher: p, ticketed: st.Ticket != 0}
 	r.call = call{method: http.MethodPost, source: p.t.Source, header: http.Header{httpforward.HeaderEdge: {d.Ledger().Edge()}}}
-	n := 0
 	if d.o.Lines || d.o.Raw || r.ticketed {
-		n, err = r.fillLines(ms[:min(len(ms), maxLines)])
+		r.covered, err = r.fillLines(ms[:min(len(ms), maxLines)], slots)
 	}
-	if n == 0 && err == nil {
-		n, err = 1, r.fillSingle(&ms[0])
+	if r.covered == 0 && err == nil {
+		r.covered, err = 1, r.fillSingle(&ms[0])
 	}
 	if err != nil {
 		return nil, err
 	}
-	r.slots, r.plainBytes = slots[:n], len(r.call.body)
+	ms, r.size = ms[:r.covered], len(r.call.body)
 	source := d.Ledger().SourceName(&st.Note)
 	if r.ticketed {
 		r.call.header.Set(httpforward.HeaderSource, url.QueryEscape(source))
@@ -91,16 +103,31 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (_ forwa
 	}
 	r.call.api = httpapi.Of(d.client.asReceived(r.call))
 	r.call.api.Prepare(r.call.url)
-	r.key = idempotencyKey(source, ms[:n], &r.call)
-	key := r.key
-	if r.resume() {
-		key = idempotencyKey(source, ms[:n], &r.call)
+	r.key = idempotencyKey(source, ms, &r.call)
+	for i := range ms {
+		if !slots[i].Remembered {
+			r.members = append(r.members, member{slot: &slots[i], fingerprint: cargo.Fingerprint(&ms[i]), key: r.key, actions: 1})
+		}
 	}
-	r.call.header.Set("Idempotency-Key", key)
-	if d.o.Gzip && r.call.header["Content-Encoding"] == nil {
-		r.call.compress()
+	if r.resume() {
+		r.key = idempotencyKey(source, ms, &r.call)
+	}
+	if r.target != "" && p.joins() {
+		r.allowJoining(&ms[0])
 	}
 	return r, nil
+}
+
+// seal completes a request that gets no more messages.
+func (r *request) seal() {
+	if r.joined() {
+		r.assemble()
+	}
+	r.call.header.Set("Idempotency-Key", r.key)
+	if r.d.o.Gzip && r.call.header["Content-Encoding"] == nil {
+		r.call.body = httpapi.Encode("gzip", r.call.body)
+		r.call.header.Set("Content-Encoding", "gzip")
+	}
 }
 
 // export returns a message as the server gets it, and its URL. An error is a *forward.RejectedError.
@@ -142,13 +169,13 @@ func (r *request) fillSingle(m *message.Message) (err error) {
 
 // fillLines encodes the first n of ms: those that can share a URL and a media type, and fit into a request. n is 0 if the
 // first one needs a request of its own.
-func (r *request) fillLines(ms []message.Message) (n int, err error) {
+func (r *request) fillLines(ms []message.Message, slots []forward.Slot) (n int, err error) {
 	c, limit, hop := &r.call, r.d.size.get(), identity.Hop("")
 	if ledger := r.d.Ledger(); ledger.OfSidecar() {
 		hop = identity.NewHop(ledger.Edge(), r.d.destination)
 	}
 	for ; n < len(ms) && !r.replays(&ms[n]); n++ {
-		if r.slots[n].Remembered {
+		if slots[n].Remembered {
 			continue
 		}
 		m, u, err := r.export(&ms[n])
@@ -198,13 +225,14 @@ func idempotencyKey(source string, ms []message.Message, c *call) string {
 		_, _ = fmt.Fprintln(h, ms[i].QueueOffset, cargo.Fingerprint(&ms[i]))
 	}
 	h.Write(c.body)
+	return uuidOf(h)
+}
+
+func uuidOf(h hash.Hash) string {
 	id := h.Sum(nil)
 	id[6], id[8] = id[6]&0x0f|0x80, id[8]&0x3f|0x80 // version 8 of RFC 9562
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
 }
-
-// Close implements forward.Publisher.
-func (p *publisher) Close() {}
 
 // Explain implements forward.Publisher.
 func (p *publisher) Explain(err error) error {

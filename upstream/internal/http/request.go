@@ -11,58 +11,71 @@ import (
 // largeBody is a size from which a server may close the connection in place of a 413.
 const largeBody = 64 << 10
 
-// A request is the forward.Request of one POST.
+// A request is one POST or PUT of a round.
 type request struct {
 	*publisher
-	call       call
-	slots      []forward.Slot
-	plainBytes int        // of the body before compression
-	ticketed   bool       // it moves a cursor
-	triedAt    time.Time  // when a trial has written it
-	target     string     // see relayTarget; empty unless it replays a request
-	key        string     // of idempotency, before resume
-	rest       *remainder // that it carries in place of the whole message, or nil
+	call     call
+	members  []member
+	parts    []*httpapi.Part // one for each member, or nil if it cannot be joined
+	covered  int             // messages that it was made from, the remembered ones among them too
+	size     int             // that it counts against the sizeLimit
+	ticketed bool            // it moves a cursor
+	triedAt  time.Time       // when a trial has written it
+	target   string          // see relayTarget; empty unless it replays a request
+	key      string          // of idempotency
+
+	// The results of client.do.
+	resp *response
+	sent int
+	err  error
 }
 
-// sentSlots returns the slots of the messages in the body.
-func (r *request) sentSlots() (sent []*forward.Slot) {
-	for i := range r.slots {
-		if !r.slots[i].Remembered {
-			sent = append(sent, &r.slots[i])
-		}
-	}
-	return sent
+// A member is a message in the body of a request.
+type member struct {
+	slot        *forward.Slot
+	fingerprint int64
+	key         string     // of the request that it had before resume and join
+	rest        *remainder // that is sent in place of the whole message, or nil
+	actions     int        // of a bulk API, if the request has several members
 }
 
 // mark gives the messages in the body one outcome.
 func (r *request) mark(status forward.Status) {
-	switch {
-	case status == forward.Stored:
-		r.setRemainder(nil)
-	case r.rest == nil:
-	case status == forward.Unknown:
-		r.rest.certain = false
-	default:
-		status = forward.Unknown // a part of the message is stored
-	}
-	for _, slot := range r.sentSlots() {
-		slot.Status = status
+	for _, m := range r.members {
+		r.markMember(m, status)
 	}
 }
 
-// Send waits for the response.
-func (r *request) Send() (n int, err error) {
-	d := r.d
-	if r.slots[0].Remembered {
-		return len(r.slots), nil
+func (r *request) markMember(m member, status forward.Status) {
+	switch {
+	case m.rest == nil:
+	case status == forward.Stored:
+		r.memory().setRemainder(m, nil)
+	case status == forward.Unknown:
+		m.rest.certain = false
+	default:
+		status = forward.Unknown // a part of the message is stored
 	}
+	m.slot.Status, m.slot.Err = status, nil
+}
+
+// exchange waits for the response. It may run beside that of other requests.
+func (r *request) exchange() {
 	if r.t.Trial {
 		r.call.before = r.stayIdle
 	}
-	resp, sent, err := d.client.do(r.ctx, r.call)
-	d.CountWire(sent * len(r.call.body))
-	if len(r.call.body) < r.plainBytes {
-		r.t.WireBytes += len(r.call.body)
+	began := time.Now()
+	r.resp, r.sent, r.err = r.d.client.do(r.ctx, r.call)
+	if r.err == nil && r.resp.ok() {
+		r.d.latency.record(time.Since(began))
+	}
+}
+
+// settle completes the slots, and returns the error of the request as a whole, or nil.
+func (r *request) settle() error {
+	d, resp, err := r.d, r.resp, r.err
+	if r.sent > 0 && (err != nil || resp.lostByProxy()) {
+		r.noteUnanswered()
 	}
 	if err == nil && r.ticketed && resp.ok() && !resp.fromInput() {
 		err = fmt.Errorf("%w, but is not the sidecar that has opened the cursor", resp)
@@ -74,20 +87,20 @@ func (r *request) Send() (n int, err error) {
 		err = r.checkPage(resp)
 	}
 	if err == nil {
-		return len(r.slots), r.judge(resp)
+		return r.judge(resp)
 	}
-	if sent > 0 {
+	if r.sent > 0 {
 		r.mark(forward.Unknown)
 	}
 	d.verified.record(err)
-	if sent == 0 || !forward.ClosedByPeer(err) {
-		return len(r.slots), err
+	if r.sent == 0 || !forward.ClosedByPeer(err) {
+		return err
 	}
 	if len(r.call.body) > largeBody {
-		d.size.exceeded(len(r.slots), r.plainBytes)
-		err = fmt.Errorf("%w, after %d bytes from offset %d of %s", err, len(r.call.body), r.slots[0].Offset, r.t.Source.Topic)
+		d.size.exceeded(len(r.members), r.size)
+		err = fmt.Errorf("%w, after %d bytes from offset %d of %s", err, len(r.call.body), r.members[0].slot.Offset, r.t.Source.Topic)
 	}
-	return len(r.slots), &forward.ClosedError{Err: err, After: time.Since(r.triedAt), Tried: !r.triedAt.IsZero() && d.client.serverResponds(r.ctx, r.call.url.Host)}
+	return &forward.ClosedError{Err: err, After: time.Since(r.triedAt), Tried: !r.triedAt.IsZero() && d.client.serverResponds(r.ctx, r.call.url.Host)}
 }
 
 // stayIdle begins a trial, unless the connection ends first.
@@ -110,16 +123,21 @@ func (r *request) judge(resp *response) error {
 	switch resp.Outcome {
 	case httpapi.Confirmed, httpapi.WebPage: // checkPage has accepted it
 		r.mark(forward.Stored)
+		r.memory().joinPenalty = max(r.memory().joinPenalty-1, 0)
 		return nil
 	case httpapi.Itemized:
 		return r.judgeItems(resp)
 	}
 	r.mark(forward.Unknown)
 	resp = resp.but(r.d.client.printable(resp.Reason))
-	if resp.Outcome == httpapi.PartlyRejected {
-		return &forward.RejectedError{Reason: resp.text + replayWarning}
+	switch {
+	case resp.Outcome != httpapi.PartlyRejected:
+		return r.refusal(resp)
+	case r.joined():
+		r.rejectTogether(resp)
+		return nil
 	}
-	return r.refusal(resp)
+	return &forward.RejectedError{Reason: resp.text + replayWarning}
 }
 
 func (r *request) judgeFailure(resp *response) error {
@@ -128,8 +146,11 @@ func (r *request) judgeFailure(resp *response) error {
 	} else {
 		r.mark(forward.Unknown)
 	}
+	if resp.ordered && resp.invalidData && !r.members[0].slot.FirstCopy {
+		resp.text += "; an earlier attempt may have stored it"
+	}
 	if resp.tooLarge() {
-		r.d.size.exceeded(len(r.slots), r.plainBytes)
+		r.d.size.exceeded(len(r.members), r.size)
 	}
 	return r.refusal(resp)
 }
@@ -146,9 +167,3 @@ func (r *request) refusal(resp *response) error {
 	}
 	return classify(resp, formatSettings)
 }
-
-// Wait implements forward.Request. Send has the response.
-func (r *request) Wait() {}
-
-// Settle implements forward.Request.
-func (r *request) Settle() forward.Response { return forward.Response{} }

@@ -1,0 +1,78 @@
+package http
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// This file joins relayed requests. They then share their fate, and the search for a refused one may repeat the others.
+// So they are left as they are while one at a time is quick enough.
+
+const (
+	maxJoined = 512
+	// slowResponse is the response time from which even a few waiting requests are joined.
+	slowResponse = 50 * time.Millisecond
+)
+
+// joins reports whether the relayed requests of the batch are joined. A server may store the records that follow a refused one.
+func (p *publisher) joins() bool {
+	return len(p.t.Messages) > 1 && !p.t.KeepKeyOrder && (p.t.Backlog || p.d.latency.get() >= slowResponse)
+}
+
+// allowJoining gives the request of a relayed message its part, if the API has one for it.
+func (r *request) allowJoining(m *message.Message) {
+	part := r.call.api.Part(r.d.client.asReceived(r.call), r.d.size.get())
+	if part == nil {
+		return
+	}
+	part.Series += "\n" + string(origin.Of(m.Properties))
+	r.parts, r.size, r.members[0].actions = []*httpapi.Part{part}, part.Size, part.Actions
+}
+
+func (r *request) joined() bool { return len(r.parts) > 1 }
+
+func (r *request) sameSeries(other *request) bool {
+	return r.parts != nil && other.parts != nil && r.parts[0].Series == other.parts[0].Series
+}
+
+// join appends a request of the same series, if it fits.
+func (r *request) join(next *request) bool {
+	full := len(r.parts) >= maxJoined-r.memory().joinPenalty || r.size+next.size > r.d.size.get()
+	if full || r.call.method != next.call.method || !r.parts[0].Fits(next.parts[0]) {
+		return false
+	}
+	r.parts = append(r.parts, next.parts...)
+	r.members = append(r.members, next.members...)
+	r.size += next.size
+	return true
+}
+
+// assemble makes the body of joined requests, and their key of idempotency.
+func (r *request) assemble() {
+	r.call.body = httpapi.Join(r.call.header, r.parts)
+	h := sha256.New()
+	for _, m := range r.members {
+		_, _ = io.WriteString(h, m.key) // a hash never fails
+	}
+	h.Write(r.call.body)
+	r.key = uuidOf(h)
+}
+
+// rejectTogether settles a joined request of which the server has rejected a part. Nothing tells which message that belongs to, and
+// a search would store the others several times. Later requests are smaller, in case such data is frequent.
+func (r *request) rejectTogether(resp *response) {
+	rejection := &forward.RejectedError{
+		Reason: fmt.Sprintf("%s; that concerns %d requests which were sent as one%s", resp.text, len(r.members), replayWarning),
+	}
+	for _, m := range r.members {
+		m.slot.Err = rejection
+	}
+	r.memory().joinPenalty = maxJoined - len(r.members)/2
+}

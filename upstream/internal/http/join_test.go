@@ -1,0 +1,168 @@
+package http
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/klauspost/compress/snappy"
+
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// relayedWith returns n requests that go to the paths in turn. format takes the number of each.
+func relayedWith(n int, format string, paths ...string) []message.Message {
+	ms := relayedTo(slices.Repeat(paths, n)[:n]...)
+	for i := range ms {
+		ms[i].Body = fmt.Appendf(nil, format, i)
+	}
+	return ms
+}
+
+// slowly serves one request at a time, each after a round trip that makes joining worthwhile.
+func slowly(respond func(http.ResponseWriter, received)) func(http.ResponseWriter, received) {
+	var mu sync.Mutex
+	return func(w http.ResponseWriter, r received) {
+		time.Sleep(slowResponse)
+		mu.Lock()
+		defer mu.Unlock()
+		respond(w, r)
+	}
+}
+
+func TestRequestsAreJoinedOnlyWhereThatHelps(t *testing.T) {
+	quick := respondWith(http.StatusNoContent)
+	for name, c := range map[string]struct {
+		respond           func(http.ResponseWriter, received)
+		backlog, blockKey bool
+		maxBytes, want    int
+	}{
+		"a quick server": {respond: quick, want: 10},
+		"a backlog":      {respond: quick, backlog: true, want: 1},
+		"a slow server":  {respond: slowly(quick), want: 2},
+		"a size limit":   {respond: quick, backlog: true, maxBytes: 32, want: 3},
+		"block-key":      {respond: quick, backlog: true, blockKey: true, want: 10},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, b := newServer(t, c.respond), forwardtest.Orders(0, relayedWith(10, "t v=1 %d\n", "/write?db=a"))
+			b.Backlog, b.KeepKeyOrder = c.backlog, c.blockKey
+			_, err := s.driver(Options{MaxBatchBytes: c.maxBytes}).Send(t.Context(), b)
+			must(t, err)
+			var lines []string
+			for _, r := range s.received() {
+				lines = slices.AppendSeq(lines, strings.Lines(r.body))
+			}
+			if len(s.received()) != c.want || len(lines) != 10 || !slices.IsSorted(lines) {
+				t.Errorf("%s: %d requests with %q", name, len(s.received()), lines)
+			}
+		})
+	}
+}
+
+func TestOnlyTheBadOneOfJoinedRequestsIsRejected(t *testing.T) {
+	for _, status := range []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusTooManyRequests, http.StatusInternalServerError} {
+		synctest.Test(t, func(t *testing.T) {
+			stored := map[string][]string{}
+			d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
+				if strings.Contains(r.body, "077") {
+					w.WriteHeader(status)
+					return
+				}
+				stored[r.RequestURI] = slices.AppendSeq(stored[r.RequestURI], strings.Lines(r.body))
+			})).driver(Options{})
+			dead, waiting := deliver(t, d, relayedWith(200, "t v=1 %03d\n", "/write?db=a", "/write?db=b"))
+			a, b := stored["/write?db=a"], stored["/write?db=b"]
+			if !slices.Equal(dead, []int64{77}) || waiting > 0 || len(a) != 100 || len(b) != 99 || !slices.IsSorted(a) || !slices.IsSorted(b) {
+				t.Errorf("%d: dead letters %v, %d wait, stored %q", status, dead, waiting, stored)
+			}
+		})
+	}
+}
+
+func TestPartialSuccessOfJoinedRequestsIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sizes []int
+		d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
+			sizes = append(sizes, strings.Count(r.body, ",")+1)
+			if strings.Contains(r.body, ",77,") {
+				_, _ = io.WriteString(w, `{"partialSuccess":{"rejectedLogRecords":1}}`)
+			}
+		})).driver(Options{})
+		dead, waiting := deliver(t, d, relayedWith(1000, `{"resourceLogs":[%d]}`, "/v1/logs"))
+		if !slices.Equal(sizes, []int{1, 512, 1, 257, 229}) || len(dead) != 512 || dead[0] != 1 || waiting > 0 {
+			t.Errorf("requests of %v; %d dead letters, %d wait", sizes, len(dead), waiting)
+		}
+	})
+}
+
+// A head is Prometheus with one series, and without a window for late samples.
+type head struct {
+	oldest  int // that it accepts
+	samples []int
+}
+
+// oneSample has four digits in place of a sample's fields.
+const oneSample, sampleBytes = "\x0a\x09\x0a\x01a\x12\x04%04d", 11
+
+func (h *head) respond(w http.ResponseWriter, r received) {
+	body, _ := snappy.Decode(nil, []byte(r.body))
+	samples := h.samples
+	for series := range slices.Chunk(body, sampleBytes) {
+		sample, _ := strconv.Atoi(string(series[sampleBytes-4:]))
+		if sample < h.oldest {
+			http.Error(w, "refused", http.StatusBadRequest)
+			return
+		}
+		samples = append(samples, sample)
+	}
+	h.samples, h.oldest = slices.Compact(samples), slices.Max(samples)
+}
+
+func TestLostResponseMakesNoDeadLetterAtPrometheus(t *testing.T) {
+	for name, c := range map[string]struct {
+		stored, byProxy bool
+		failures        int // from the second request on
+		expired         int // meanwhile
+	}{
+		"not stored": {failures: 1}, "stored": {stored: true, failures: 1}, "at a proxy": {stored: true, byProxy: true, failures: 3},
+		"also that of the lookup": {stored: true, failures: 3}, "all have expired": {failures: 1, expired: 99},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h, requests := new(head), 0
+			d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
+				requests++
+				if requests == 1 || requests > 1+c.failures {
+					h.respond(w, r)
+					return
+				}
+				if c.stored && requests == 2 {
+					h.respond(w, r)
+				}
+				h.oldest = max(h.oldest, 1+c.expired)
+				if !c.byProxy {
+					panic(http.ErrAbortHandler)
+				}
+				w.WriteHeader(http.StatusGatewayTimeout)
+			})).driver(Options{})
+			ms := asRemoteWrite(relayedWith(100, oneSample, "/api/v1/write"))
+			for i := range ms {
+				ms[i].Body = snappy.Encode(nil, ms[i].Body)
+			}
+			dead, waiting := deliver(t, d, ms)
+			if len(dead) != c.expired || waiting > 0 || len(h.samples) != 100-c.expired || requests > 10+2*c.expired {
+				t.Errorf("%s: %d samples after %d requests, dead letters %v, %d wait", name, len(h.samples), requests, dead, waiting)
+			}
+			if c.stored && len(d.Stats().Ranges) > 0 {
+				t.Errorf("%s: nothing was repeated, but %+v", name, d.Stats().Ranges)
+			}
+		})
+	}
+}
