@@ -104,6 +104,28 @@ func DecompressPrefix(flag SysFlag, body []byte, limit int) (plain []byte, more 
 	if flag&Compressed == 0 {
 		return body[:min(len(body), limit)], len(body) > limit, nil
 	}
+	// A buffer that grows takes up to three times its content, so a large body is measured first.
+	const measuredFrom = 4 << 20
+	var out bytes.Buffer
+	n, err := decompressTo(&out, flag, body, min(limit, measuredFrom))
+	if err == nil && n > measuredFrom && limit > measuredFrom {
+		n, err = decompressTo(io.Discard, flag, body, limit)
+		if err == nil {
+			out = *bytes.NewBuffer(make([]byte, 0, n+bytes.MinRead))
+			n, err = decompressTo(&out, flag, body, limit)
+		}
+	}
+	if err != nil {
+		return nil, false, fmt.Errorf("%w: %w", ErrBadCompression, err)
+	}
+	if n > int64(limit) {
+		return out.Bytes()[:max(limit, 0)], true, nil
+	}
+	return out.Bytes(), false, nil
+}
+
+// decompressTo writes up to limit+1 bytes of the plain body, and returns their number.
+func decompressTo(out io.Writer, flag SysFlag, body []byte, limit int) (_ int64, err error) {
 	var r io.Reader
 	switch flag & CompressionMask {
 	case 0, CompressionZlib:
@@ -122,17 +144,9 @@ func DecompressPrefix(flag SysFlag, body []byte, limit int) (plain []byte, more 
 		err = errCompressionKind
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("%w: %w", ErrBadCompression, err)
+		return 0, err
 	}
-	var out bytes.Buffer
-	n, err := io.Copy(&out, io.LimitReader(r, int64(limit)+1))
-	if err != nil {
-		return nil, false, fmt.Errorf("%w: %w", ErrBadCompression, err)
-	}
-	if n > int64(limit) {
-		return out.Bytes()[:max(limit, 0)], true, nil
-	}
-	return out.Bytes(), false, nil
+	return io.Copy(out, io.LimitReader(r, int64(limit)+1))
 }
 
 // maxZstdWindow bounds what a hostile frame header can make the decoder

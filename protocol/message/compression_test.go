@@ -55,3 +55,14 @@ func TestUnknownCompression(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestLargeBodyIsDecompressedIntoItsSize(t *testing.T) {
+	body := make([]byte, 5<<20)
+	small, _ := Compress(CompressionZlib, body)
+	for _, limit := range []int{4 << 20, len(body) - 1, len(body), 64 << 20} {
+		got, more, err := DecompressPrefix(Compressed, small, limit)
+		if err != nil || more != (limit < len(body)) || len(got) != min(limit, len(body)) || !more && cap(got) > len(body)+bytes.MinRead {
+			t.Errorf("limit %d: %d of %d bytes, %t, %v", limit, len(got), cap(got), more, err)
+		}
+	}
+}

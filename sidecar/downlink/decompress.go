@@ -3,6 +3,7 @@ package downlink
 import (
 	"cmp"
 
+	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -25,10 +26,11 @@ func (l *link) decompressPrefix(arrivals []arrival) []arrival {
 	var plain []arrival
 	for size := 0; len(plain) < len(arrivals) && size < maxPutBytes; {
 		a := arrivals[len(plain)]
-		if body, err := message.Decompress(a.SysFlag, a.Body, cmp.Or(l.o.MaxMessage, defaultMaxMessage)); err != nil {
-			l.log.Warn("cannot decompress a message; storing it compressed", "message", a.place, "err", err)
-		} else {
+		body, err := message.Decompress(a.SysFlag, a.Body, cmp.Or(l.o.MaxMessage, defaultMaxMessage))
+		if err == nil {
 			a.Body, a.SysFlag = body, a.SysFlag&^(message.Compressed|message.CompressionMask)
+		} else if a.properties[httpprops.RelayCompression] == "" { // the relay compresses only what is too large
+			l.log.Warn("cannot decompress a message; storing it compressed", "message", a.place, "err", err)
 		}
 		plain, size = append(plain, a), size+len(a.Body)
 	}

@@ -23,9 +23,7 @@ var bulk = &API{
 	memory:      (*Request).streamMemory,
 	prepare:     widenFilter,
 	part:        bulkPart,
-	confirm: func(r *Request, resp *Response) Report {
-		return matchResults(SplitActions(r.PlainBody()), readSummary(resp.Body, resp.Progress))
-	},
+	confirm:     confirmBulk,
 }
 
 const (
@@ -155,6 +153,18 @@ func (r *results) add(byAction map[string]result) {
 		r.vague = true
 	}
 	r.items = append(r.items, item)
+}
+
+// confirmBulk decodes the whole request, which may be large, only if the response is not a plain success.
+func confirmBulk(r *Request, resp *Response) Report {
+	s, actions := readSummary(resp.Body, resp.Progress), 0
+	for range r.actionLines() {
+		actions++
+	}
+	if string(s.errors) == "false" && s.results.failed == 0 && (len(s.results.items) == actions || s.results.items == nil || s.incomplete) {
+		return Report{Outcome: Confirmed}
+	}
+	return matchResults(SplitActions(r.PlainBody()), s)
 }
 
 // matchResults requires a result for each action, or "errors": false and no list of results that contradicts it.

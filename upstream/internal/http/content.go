@@ -41,6 +41,7 @@ func (c *client) restore(call *call, m *message.Message) error {
 	if relayTarget(m) == "" {
 		return nil
 	}
+	call.undoCompression(m)
 	relayed, err := httpprops.ParseRequest(relayTarget(m), property(m, httpprops.RelayHeaders))
 	if err != nil {
 		return err

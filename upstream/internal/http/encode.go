@@ -137,7 +137,7 @@ func (e *entry) describe(c *call) {
 	if e.forInput {
 		prefix = "property."
 	} else {
-		for _, restored := range [...]string{httpprops.ContentType, httpprops.ContentEncoding, httpprops.RelayRequest, httpprops.RelayHeaders} {
+		for _, restored := range [...]string{httpprops.ContentType, httpprops.ContentEncoding, httpprops.RelayRequest, httpprops.RelayHeaders, httpprops.RelayCompression} {
 			delete(e.properties, restored)
 		}
 	}

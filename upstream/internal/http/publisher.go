@@ -131,10 +131,13 @@ func (r *request) seal() {
 }
 
 // export returns a message as the server gets it, and its URL. An error is a *forward.RejectedError.
-func (p *publisher) export(m *message.Message) (*message.Message, *url.URL, error) {
-	m, err := p.t.Export(m)
+func (p *publisher) export(stored *message.Message) (*message.Message, *url.URL, error) {
+	m, err := p.t.Export(stored)
 	if err != nil {
 		return nil, nil, err
+	}
+	if p.d.url.Input {
+		keepCompressed(m, stored)
 	}
 	u, err := p.d.url.For(m)
 	if err != nil {

@@ -1,0 +1,50 @@
+package http
+
+import (
+	"hash/crc32"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// This file takes a relayed request that fits into a message only when compressed through another sidecar's HTTP input.
+
+// keepCompressed gives the exported form of such a request its stored body back, as gzip.
+func keepCompressed(exported, stored *message.Message) {
+	inZlib := stored.SysFlag&(message.Compressed|message.CompressionMask) == message.Compressed|message.CompressionZlib
+	if !inZlib || property(stored, httpprops.RelayCompression) != httpprops.InZlib {
+		return
+	}
+	encodings := strings.TrimPrefix(property(stored, httpprops.ContentEncoding)+", gzip", ", ")
+	properties := message.AppendPropertiesIf(nil, exported.Properties, func(name []byte) bool {
+		return string(name) != httpprops.ContentEncoding && string(name) != httpprops.RelayCompression
+	})
+	properties = message.AppendProperty(properties, httpprops.ContentEncoding, encodings)
+	exported.Properties = message.AppendProperty(properties, httpprops.RelayCompression, httpprops.InGzip)
+	exported.Body = httpprops.ZlibToGzip(slices.Clone(stored.Body), crc32.ChecksumIEEE(exported.Body), len(exported.Body))
+}
+
+// undoCompression reverses keepCompressed in the call of a message. A body that it cannot decode keeps its encoding.
+func (c *call) undoCompression(m *message.Message) {
+	encodings, inGzip := strings.CutSuffix(c.header.Get("Content-Encoding"), "gzip")
+	if !inGzip || property(m, httpprops.RelayCompression) != httpprops.InGzip {
+		return
+	}
+	packed := httpapi.Request{Header: http.Header{"Content-Encoding": {"gzip"}}, Body: c.body}
+	original := packed.PlainBody()
+	if original == nil {
+		return
+	}
+	c.body = original
+	c.header.Del("Content-Encoding")
+	if encodings != "" {
+		c.header.Set("Content-Encoding", strings.TrimSuffix(encodings, ", "))
+	}
+	if property(m, httpprops.ContentType) == "" {
+		c.header.Set("Content-Type", mediaType(original))
+	}
+}
