@@ -100,13 +100,13 @@ type receipt struct {
 	transactionID []byte
 	batch         *spool.Batch // has the results of the messages; nil once the burst has ended
 	ids           []byte       // replaces batch then; see appendIDs
-	places        []place      // of all messages, if some are repeats
+	places        []place      // of all messages, if some are repeats or have moved
 }
 
 // receipt is valid until the burst ends.
 func (s *sender) receipt(st *staging, o *owed, send *Send) receipt {
 	r := receipt{owed: o, transactionID: st.burst.transactionIDs[o.transaction[0]:o.transaction[1]]}
-	if o.repeated() == 0 {
+	if o.repeated() == 0 && !o.moved {
 		r.batch, r.offset = &st.batch, st.batch.Result(o.first).QueueOffset
 		return r
 	}
@@ -123,6 +123,9 @@ func (s *sender) receipt(st *staging, o *owed, send *Send) receipt {
 		if !s.delays.forward {
 			o.recall = recallHandleOf(s.broker, o.topic, &message.Message{Topic: first.queue.Topic(), Properties: first.properties})
 		}
+	}
+	if o.moved && !first.repeated {
+		r.offset = st.firstOffsetIn(send, o.queueID)
 	}
 	return r
 }

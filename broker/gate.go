@@ -34,7 +34,7 @@ type retainingGate interface {
 type Send struct {
 	Topic        string // that the producer named; messages that are set aside are stored in another
 	First, Count int    // where they are in the batch; at least one
-	Copies       int    // records after those that must be stored with them: local copies of delayed messages
+	Copies       int    // records after those that must be stored with them: local copies of delayed messages, and placeholders
 	NoWait       bool   // the producer does not ask for a flush
 	Owed         bool   // they were accepted before and are not to be refused; Topic may be ""
 

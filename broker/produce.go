@@ -56,7 +56,7 @@ type staging struct {
 	traits  traits             // of message
 	props   []byte             // backs message.Properties
 	extra   []byte             // backs stageOptions.extra
-	copies  []*message.Message // local copies of the current request's delayed messages
+	copies  []*message.Message // local copies of the current request's delayed messages, and its placeholders
 	burst   sendBurst
 	mapping *topics.Mapping // of the topic of a Put
 

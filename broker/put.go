@@ -127,7 +127,7 @@ func (s *staging) stagePut(r *putRequest, results []PutResult) error {
 		if !ok && r.kind != reservedMessage && s.repeats.len() == repeats { // the properties left no space for the key that the caller is promised
 			return message.ErrPropertiesTooLong
 		}
-		if s.traits.prioritized {
+		if s.traits.prioritized || s.traits.moved {
 			queueID = m.QueueID
 		}
 		results[i] = PutResult{UniqueKey: string(key), QueueID: queueID}

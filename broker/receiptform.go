@@ -46,7 +46,7 @@ func (s *sender) newReceiptForm(numbered bool, level protocol.Level) (form recei
 // of returns the form for the response to o, or nil if that needs appendReceipt.
 func (f *receiptForms) of(o *owed, level protocol.Level) *receiptForm {
 	switch {
-	case o.coding != protocol.JSON, o.count != 1, o.repeated() > 0, o.recall != "", o.mapping != nil, o.transaction[1] > o.transaction[0]:
+	case o.coding != protocol.JSON, o.count != 1, o.repeated() > 0, o.moved, o.recall != "", o.mapping != nil, o.transaction[1] > o.transaction[0]:
 		return nil
 	case o.numbered:
 		return &f[level].numbered

@@ -80,6 +80,7 @@ type owed struct {
 	opaque   int32
 	oneWay   bool
 	numbered bool // the request has a protocol.FieldSequence
+	moved    bool // it has placeholders; see originqueue.go
 	send     int  // its index in staging.sends; -1 if it has only repeats
 	topic    string
 	repeats  [2]int // its range of staging.repeats
@@ -238,7 +239,8 @@ func (s *sendStream) noteStaged(o *owed, req *protocol.Command, send *Send, byte
 		}
 	}
 	o.send, o.first, o.count, o.bytes, o.counts = len(st.sends)-1, send.First, send.Count, bytes, st.statsOf(st.message.Topic)
-	if !s.delays.forward { // a sidecar serves no recalls
+	o.moved = send.Copies > 0 && !st.traits.delayed // a delayed message is alone in its request
+	if !s.delays.forward {                          // a sidecar serves no recalls
 		o.recall = recallHandleOf(s.broker, o.topic, &st.message)
 	}
 }
@@ -278,7 +280,9 @@ func (s *sendStream) stageBatch(req *protocol.Command) (wait bool, err error) {
 	case new(traits).scan(0, s.staged.burst.header.Properties).delayed:
 		return false, errNotInBatch
 	}
+	queueID := s.staged.message.QueueID
 	for rest := req.Body; len(rest) > 0; {
+		s.staged.message.QueueID = queueID // the entry before may have moved
 		if rest, err = message.NextBatchEntry(rest, &s.staged.message); err == nil {
 			err = s.screenAndStage(req, batchEntry)
 		}

@@ -71,6 +71,12 @@ func (s *staging) stage(o *stageOptions) error {
 	if s.index++; repeated || err != nil {
 		return err
 	}
+	if t.httpRequest && s.originQueue != nil {
+		err = s.moveToOriginQueue(m, t, o)
+		if err != nil {
+			return err
+		}
+	}
 	if t.marked {
 		m.Properties = s.withoutMark(m.Properties)
 	}
@@ -171,7 +177,7 @@ func (s *staging) add(m *message.Message, t *traits, o *stageOptions) (err error
 	return err
 }
 
-// addCopies encodes the pending local copies of delayed messages.
+// addCopies encodes the pending placeholders and local copies of delayed messages.
 func (s *staging) addCopies() error {
 	for _, local := range s.copies {
 		if _, err := s.batch.Add(s.spool.Queue(local.Topic, local.QueueID), local); err != nil {

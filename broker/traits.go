@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -40,6 +41,8 @@ type traits struct {
 	keptLevel     []byte // see duetime.PropertyLevel
 	forwarded     bool   // a sidecar has forwarded it
 	relayed       bool   // it names the edge that wrote it
+	httpRequest   bool   // a relay has stored it
+	moved         bool   // staging has moved it to the queue of its edge
 	downlinked    bool
 	marked        bool // it has the landing.Mark that an input gave an earlier record
 }
@@ -104,6 +107,8 @@ func (t *traits) read(name, value []byte) {
 		t.relayed = true
 	case cargo.PropertyMark:
 		t.marked = t.marked || landing.IsInputMark(value)
+	case httpprops.RelayRequest:
+		t.httpRequest = true
 	case propertyFrom:
 		t.downlinked = true
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Visible returns the filter for a local consumer that wants the messages of f (nil: all). With
-// Options.UpstreamDelays it also skips the records that are only for upstreams.
+// Options.UpstreamDelays it also skips the records that are only for upstreams, and placeholders.
 func (b *Broker) Visible(f spool.Filter) spool.Filter { return b.visibleOnly(f) }
 
 func (c *core) visibleOnly(f spool.Filter) spool.Filter {
@@ -37,7 +37,9 @@ func (f *visibleFilter) MatchProperties(properties []byte) bool {
 }
 
 // MatchRecord implements spool.RecordFilter.
-func (f *visibleFilter) MatchRecord(v message.View) bool { return !f.delays.Hidden(v) }
+func (f *visibleFilter) MatchRecord(v message.View) bool {
+	return !f.delays.Hidden(v) && !isPlaceholder(v)
+}
 
 // pastHidden returns the offset up to which a group that has moved from start to at no longer needs
 // q. That includes the hidden records at its position, which it would never commit. While old
@@ -60,7 +62,7 @@ func (b *Broker) skipHidden(q *spool.Queue, at int64) int64 {
 		b.produce.spool.Read(q, at, limit, nil, &records)
 		records.Each(func(record []byte) bool {
 			v, err := message.ViewOf(record)
-			if hidden = err == nil && v.QueueOffset() == at && b.delays.Hidden(v); hidden {
+			if hidden = err == nil && v.QueueOffset() == at && !b.visible.MatchRecord(v); hidden {
 				at++
 			}
 			return hidden

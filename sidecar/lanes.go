@@ -30,10 +30,11 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 			r := s.monitor.Snapshot()
 			return r.Health, r.Remaining()
 		},
-		Barrier: s.topics.barrier,
-		Ledger:  s.edge.Ledger,
-		CopyAt:  s.edge.CopyAt,
-		Logger:  o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
+		Barrier:     s.topics.barrier,
+		Independent: s.topics.counts.keys.IsOriginQueue,
+		Ledger:      s.edge.Ledger,
+		CopyAt:      s.edge.CopyAt,
+		Logger:      o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
 	}, sp)
 	return err
 }

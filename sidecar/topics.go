@@ -5,9 +5,11 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -39,7 +41,7 @@ func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
 	}
 	k.counts.keys, err = keyorder.Open(keyorder.Options{
 		FS: fsys, Path: filepath.Join(o.Dir, "config", "keyOrder.json"), Spool: sp, Topics: k.counts.topics,
-		DefaultQueues: o.DefaultQueues, Logger: o.Logger, Suspended: suspended,
+		DefaultQueues: o.DefaultQueues, Logger: o.Logger, Suspended: suspended, ByOrigin: s.ordersByOrigin,
 	})
 	k.growth = queueGrowth{
 		counts: &k.counts, spool: sp, log: o.Logger,
@@ -48,6 +50,19 @@ func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
 	k.growth.start()
 	k.unrouted = unroutedTopics{sidecar: s, log: o.Logger, logged: map[string]bool{}}
 	return err
+}
+
+// ordersByOrigin reports whether this sidecar replays a topic's requests at their server, and the topic's stream
+// names no ordering key of its own.
+func (s *Sidecar) ordersByOrigin(topic string) bool {
+	features := *s.features.Load()
+	return s.streams.Of(topic).Policy().OrderingKey == message.PropertyShardingKey &&
+		slices.ContainsFunc(s.lanes.Readers(topic), func(upstream string) bool { return features[upstream].Replays })
+}
+
+// originQueue is the engine's broker.Options.OriginQueue.
+func (k *topicKeeper) originQueue(topic string, edge []byte) (id int32, ok bool, err error) {
+	return k.counts.keys.OriginQueue(topic, edge)
 }
 
 // run maintains the topics until ctx ends.

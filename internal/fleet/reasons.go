@@ -85,6 +85,7 @@ var reasons = []Problem{
 	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list --edge ID' says why they were rejected. Drop them, or run 'sluice dlq replay --all --edge ID'."},
 	{"orphaned-backlog", Warning, "Has a backlog for a removed upstream", "Restore the route, or run 'sluice upstream transfer FROM TO --edge ID'."},
 	{"budget-used", Warning, "Has used up its daily budget", "Wait for the next day, or raise daily_budget with 'sluice edge apply FILE --edges ID'. The core cannot reach an edge whose budget for it is used up."},
+	{"backlog-growing", Warning, "Has a backlog that cannot catch up", askEdge},
 	{codeOldBacklog, Warning, "Has an old backlog", "If it does not shrink, check the edge's link and rate limit."},
 	{"input-failing", Warning, "An input fails", askEdge},
 	{"producer-rejected", Warning, "Keeps rejecting a producer", askEdge},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
@@ -37,6 +38,8 @@ type entry struct {
 	largeBytes           int64       // of the message that it has last held back; see cutMessage
 	serial               bool        // the sender has waited for the result of its last batch, so its batches do not overlap
 	fallback             bool        // a failover upstream serves the client meanwhile
+
+	window *forward.Window // nil unless it has been independent
 }
 
 // A demand says what a client has to send.

@@ -28,6 +28,11 @@ type lane struct {
 	counts Counts
 	rate   float64 // settled messages per second, at rateAt
 	rateAt time.Time
+
+	// For trends. Guarded by mu.
+	settled    int64     // messages, also those that counts leaves out
+	fullAt     time.Time // see noteFullBatch
+	oneAtATime bool      // that batch was all that one HTTP request could carry
 }
 
 type laneKey struct{ upstream, topic string }
@@ -53,6 +58,7 @@ func (l *lane) count(s *scheduler, c Counts, settled int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.counts.add(c)
+	l.settled += settled
 	l.rate, l.rateAt = l.rateLocked()+float64(settled)/rateTime.Seconds(), time.Now()
 }
 

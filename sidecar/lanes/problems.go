@@ -20,6 +20,8 @@ var (
 		Fix: "If the backlog keeps growing, raise the quota at the upstream or forward less."}
 	backlogPaced = health.Kind{Code: "backlog-paced", Severity: health.Notice,
 		Fix: "The pace keeps the server from dropping messages for slow subscribers. If yours take more, set the upstream's rate."}
+	backlogGrowing = health.Kind{Code: "backlog-growing", Severity: health.Degraded,
+		Fix: "Check the link's bandwidth and the server's load. On a narrow link, set the stream's compression or the upstream's content_encoding, or forward less."}
 	noSubscriber = health.Kind{Code: "no-subscriber", Severity: health.Degraded,
 		Fix: "Start the subscriber or correct the topic, and then replay the messages. To accept the loss, run 'sluice status dismiss' with the upstream's name."}
 	routeDiskFull = health.Kind{Code: "route-disk-full", Severity: health.Degraded,
@@ -119,6 +121,9 @@ func (s *scheduler) problems() (found health.List) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found = s.cut.problems(s.name)
+	if s.outage == nil {
+		found = append(found, s.growing...)
+	}
 	switch c := &s.sender.Load().contact; {
 	case s.outage != nil, c.err != nil: // the upstream is offline
 	case c.pending:

@@ -26,6 +26,13 @@ type condition struct {
 	why   string
 }
 
+// Reasons for the state Throttled.
+const (
+	whyRate        = "the rate limit is reached"
+	whyReserved    = "what is left of the daily budget is kept for live data"
+	whyOthersFirst = "other streams go first"
+)
+
 func (s State) worse(than State) bool {
 	return slices.Index(States(), s) > slices.Index(States(), than)
 }
@@ -74,7 +81,7 @@ func (e *entry) condition(backlog bool) condition {
 	case s.outage == nil && e.pauses.spans(stallAfter):
 		return e.pauses.condition(stallAfter)
 	case c.state == Online && !e.waitingSince.IsZero() && time.Since(later(e.waitingSince, s.onlineSince)) >= stallAfter:
-		return condition{Throttled, e.waitingSince, "other streams go first"}
+		return condition{Throttled, e.waitingSince, whyOthersFirst}
 	}
 	return c
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -44,6 +45,7 @@ type scheduler struct {
 	throttle      condition // why entries were last held back
 	throttleUntil time.Time
 	counts        Counts
+	growing       health.List // see trend.go
 
 	// When live data last sent a request after look-ups, and its priority; see headStart. Guarded by mu.
 	openedAt  time.Time
@@ -264,7 +266,7 @@ func (s *scheduler) nextLocked(now time.Time) (*transmission, time.Duration) {
 		return nil, s.throttleLocked(now, again, errBudget.Error())
 	}
 	if forBacklog <= 0 && s.live.empty() {
-		return nil, s.throttleLocked(now, again, "what is left of the daily budget is kept for live data")
+		return nil, s.throttleLocked(now, again, whyReserved)
 	}
 	if s.outage != nil {
 		return s.nextProbeLocked(now)
@@ -296,7 +298,7 @@ func (s *scheduler) nextLocked(now time.Time) (*transmission, time.Duration) {
 		if live != nil && s.share.rate > 0 {
 			wait = min(wait, s.share.wait(now))
 		}
-		return nil, s.throttleLocked(now, wait, "the rate limit is reached")
+		return nil, s.throttleLocked(now, wait, whyRate)
 	case live != nil && backlog != nil && live.priority < backlog.priority && s.pace.active(now): // the quota may not serve both
 	case live != nil && (backlog == nil || s.limits.Rate == 0 || live.priority > backlog.priority):
 		return s.issueLocked(live.first(), true, min(size, forLive)), 0
@@ -323,7 +325,7 @@ func (s *scheduler) admitsLocked(q *fairQueue, f *flow, e *entry, more int64) bo
 	if _, urgent := s.live.bytesInFlight(f.priority + 1); urgent > 0 || s.openedFor > f.priority && time.Since(s.openedAt) < headStart {
 		window /= 2
 	}
-	return own == 0 || own+more+min(others, int64(share*float64(window))) <= window
+	return own == 0 || own+more+min(others, int64(share*float64(window))) <= window || e.independent()
 }
 
 // throttleLocked records why entries must wait, and returns wait. The state is shown a second longer, so

@@ -68,6 +68,8 @@ type Options struct {
 	// Barrier returns the offset from which a queue must not be forwarded yet, or math.MaxInt64. It is
 	// called for each batch, and again shortly while it holds messages back.
 	Barrier func(upstream string, q *spool.Queue) int64
+	// Independent reports whether a queue has the relayed requests of another edge. It takes no lock.
+	Independent func(q *spool.Queue) bool
 	// Losses returns the sidecar's numbers of gap records and dead letters. Without it, no edge reports are sent.
 	Losses func() (gaps, deadLetters int64)
 	// Dropped is streams.Table.Dropped, for edge reports.
@@ -136,6 +138,7 @@ func (s *Set) Run(ctx context.Context) error {
 		group.Go(func() error { s.planner.work(ctx, worker); return nil })
 	}
 	group.Go(func() error { s.maintain(ctx); return nil })
+	group.Go(func() error { s.watchTrends(ctx); return nil })
 	hourly := time.NewTicker(time.Hour)
 	defer hourly.Stop()
 	for ctx.Err() == nil {

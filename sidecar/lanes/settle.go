@@ -71,6 +71,9 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward
 	if r.Accepted > 0 {
 		f.acknowledgedBy(t.entry)
 	}
+	if r.Accepted > 0 && t.full {
+		f.lane.noteFullBatch(t)
+	}
 	switch rejected := forward.Rejection(r.Err); {
 	case errors.Is(r.Err, forward.ErrUnwanted):
 		counts.Sent = 0

@@ -51,6 +51,8 @@ type transmission struct {
 	since       time.Time     // start of the current step
 	extension   time.Duration // time that the step may take beyond the usual limit
 
+	window *forward.Window // replaces the scheduler's, and has the same lock; see independent.go
+
 	// Only for a forwarder.
 	span
 	route   *route
@@ -82,6 +84,10 @@ func (s *scheduler) issueLocked(e *entry, live bool, size int64) *transmission {
 	part := s.window.BatchBytes()
 	if t.serial {
 		part = max(part, s.window.SerialBytes()/int64(t.queue.inFlight+t.queue.waiting(t.flow.priority)))
+	}
+	t.window = e.ownWindowLocked()
+	if t.window != nil {
+		part = t.window.SerialBytes()
 	}
 	// The first batch of a queue is small in case it does not shrink, but is expected to shrink as the others do.
 	t.compression = cmp.Or(e.compression, s.compression, 1)
@@ -120,8 +126,13 @@ func (t *transmission) resizeLocked(bytes int64) {
 	t.flow.preparing += t.wireBytes() - before
 }
 
-// wireBytes returns the part of the window that the batch takes.
-func (t *transmission) wireBytes() int64 { return int64(float64(t.bytes) / t.compression) }
+// wireBytes returns the part of the scheduler's window that the batch takes.
+func (t *transmission) wireBytes() int64 {
+	if t.window != nil {
+		return 0
+	}
+	return int64(float64(t.bytes) / t.compression)
+}
 
 // headStart is how long lower priorities still keep to half the window after live data has opened its way. Otherwise
 // the other half could reach the connection before its request does.
@@ -285,7 +296,7 @@ func (t *transmission) complete(r forward.Result) {
 		t.entry.serial = r.Err == nil && !t.sentAt.IsZero() && t.sendTime > time.Since(t.sentAt)*15/16
 		if r.Accepted > 0 {
 			if r.Err == nil && !t.sentAt.IsZero() {
-				s.window.Update(t.wireBytes(), t.load, time.Since(t.sentAt))
+				t.updateWindowLocked()
 			}
 			s.succeededLocked(t.entry)
 			s.cut.passed(t)

@@ -39,6 +39,8 @@ type Features struct {
 	BatchLimit func() int
 	// UseLedger gives the Sender its identity and its delivery state, before any other call.
 	UseLedger func(*Ledger)
+	// Replays means that the upstream is an HTTP server other than a sidecar, and so the end of a relayed request's way.
+	Replays bool
 	// UseSecret replaces the password or token for later logins. It does not block, and no batch in flight fails.
 	UseSecret func(secret string)
 	// Link carries all connections to the upstream, those of downlinks too.

@@ -12,6 +12,9 @@ import (
 // maxBarriers bounds the barriers of one topic. A further one replaces the newest.
 const maxBarriers = 32
 
+// maxQueues is the most queues that a topic can have.
+const maxQueues = 1024
+
 // A barrier holds the end offset of each queue of a topic at one moment. An upstream gets nothing
 // from these offsets on until it has all messages before them. Missing entries are 0.
 type barrier []int64
@@ -50,7 +53,6 @@ func forwards(c *spool.Cursor) bool { return !strings.HasPrefix(c.Name(), stream
 // addBarrier adds a barrier at the current end of a topic that has a backlog, and reports whether
 // r changed.
 func (t *Table) addBarrier(topic string, r *row) bool {
-	const maxQueues = 1024 // the most that an operator can give a topic
 	b := t.ends(topic, max(maxQueues, t.writeQueues(topic)))
 	if t.reached(topic, b, forwards) || len(r.Barriers) > 0 && slices.Equal(b, r.Barriers[len(r.Barriers)-1]) {
 		return false

@@ -2,6 +2,7 @@
 //
 // Keys that the sidecar hashes stay in their queue (keys.go). RocketMQ clients hash keys
 // themselves, so messages stored after a change are forwarded after the older ones (barrier.go).
+// The relayed requests of each edge get a queue of their own (origins.go).
 package keyorder
 
 import (
@@ -15,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -29,6 +31,8 @@ type Options struct {
 	// DefaultQueues is the queue count of a topic that is created while its upstream is unknown.
 	DefaultQueues int
 	Logger        *slog.Logger
+	// ByOrigin reports whether the settings of a topic call for a queue for each edge.
+	ByOrigin func(topic string) bool
 	// Suspended returns an error while syncs of FS wait for a missing slave. It is nil without replication.
 	Suspended func() error
 }
@@ -39,8 +43,8 @@ type Table struct {
 	o    Options
 	rows *statefile.Table[row, file]
 
-	resizing  sync.Mutex // serialises changes of queue counts
-	changedAt sync.Map   // topic name to the time.Time of a recent change
+	resizing  longlock.Mutex // serialises changes of queue counts
+	changedAt sync.Map       // topic name to the time.Time of a recent change
 }
 
 // A row is the state of one topic. It is immutable, slices included.
@@ -49,6 +53,8 @@ type row struct {
 	Queues   int32      `json:"queues,omitempty"` // the count when a key was last assigned
 	Keys     []keyGroup `json:"keys,omitempty"`
 	Barriers []barrier  `json:"barriers,omitempty"` // oldest first
+
+	Origins *originQueues `json:"origins,omitempty"`
 }
 
 type file struct {
@@ -60,6 +66,9 @@ func (f *file) check() error {
 		return errors.New("has no topics")
 	}
 	for topic, r := range f.Topics {
+		if r != nil && r.Origins != nil && !r.Origins.valid() {
+			return fmt.Errorf("%s has %d queues of edges from queue %d on", topic, len(r.Origins.Edges), r.Origins.First)
+		}
 		for i := 0; r != nil && i < len(r.Keys); i++ {
 			if r.Keys[i].Queues < 1 {
 				return fmt.Errorf("keys of %s have %d queues", topic, r.Keys[i].Queues)

@@ -42,6 +42,7 @@ func newFixture(t *testing.T) *fixture {
 	must(t, err)
 	f := &fixture{t: t, Table: &Table{o: Options{
 		FS: segment.OS(), Path: filepath.Join(dir, "keys.json"), Spool: sp, Topics: table, DefaultQueues: 4, Logger: slog.New(slog.DiscardHandler),
+		ByOrigin: func(string) bool { return true },
 	}}}
 	f.reopen()
 	_, err = table.Ensure(topics.ReadWrite(topic, 4))

@@ -107,6 +107,6 @@ func (d *Driver) Reset(forward.Remedy) { d.client.pool.disconnect() }
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.client.pool.link,
-		Probe: d.probe, Verify: d.verify,
+		Probe: d.probe, Verify: d.verify, Replays: !d.url.Input,
 	}
 }

@@ -1,0 +1,38 @@
+package lanes
+
+import (
+	"time"
+
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+)
+
+// A queue with the relayed requests of another edge has a window of its own, as that edge's shippers would have a
+// connection of their own. The scheduler's window would take one edge's slow request for a full link, and make the
+// other edges wait for it. Rate, budget and the limits of a fairQueue still apply.
+
+// independent reports whether the entry replays the requests of another edge.
+func (e *entry) independent() bool {
+	f, ok := e.client.(*forwarder)
+	return ok && e.scheduler.sender.Load().Replays && f.lane.set.o.Independent != nil && f.lane.set.o.Independent(f.queue)
+}
+
+// ownWindowLocked returns nil if the entry uses the scheduler's window.
+func (e *entry) ownWindowLocked() *forward.Window {
+	if !e.independent() {
+		return nil
+	}
+	if e.window == nil || e.retry != nil {
+		e.window = new(forward.Window)
+	}
+	return e.window
+}
+
+// updateWindowLocked gives the round trip of an acknowledged batch to its window.
+func (t *transmission) updateWindowLocked() {
+	if t.window == nil {
+		t.entry.scheduler.window.Update(t.wireBytes(), t.load, time.Since(t.sentAt))
+		return
+	}
+	bytes := int64(float64(t.bytes) / t.compression)
+	t.window.Update(bytes, bytes, time.Since(t.sentAt)) // an HTTP sender has one batch of a queue in flight
+}
