@@ -14,8 +14,9 @@ var (
 	byRoundTrips = bottleneck{"each request waits for the response to the one before",
 		"For relayed requests, set 'order: none' on the topic's stream if the server accepts them in any order. " +
 			"For other messages, set the upstream's format to lines or raw if the server accepts batches."}
-	byLink  = bottleneck{"the link or the server takes no more", backlogGrowing.Fix}
-	byQuota = bottleneck{whyPaced, "Raise the quota at the upstream, or forward less."}
+	byLink       = bottleneck{"the link or the server takes no more", backlogGrowing.Fix}
+	byProcessors = bottleneck{"the host is short of processor time", "Give the sidecar more processors, or send less."}
+	byQuota      = bottleneck{whyPaced, "Raise the quota at the upstream, or forward less."}
 )
 
 // throttles has the bottlenecks for the reasons of the state Throttled.
@@ -35,32 +36,30 @@ func (l *lane) noteFullBatch(t *transmission) {
 	l.fullAt, l.oneAtATime = time.Now(), t.sender.Replays && oneRequest
 }
 
-// bottleneck returns the lane's backlog and what limits it. That is the zero value if the lane sends all that it has,
+// bottleneck returns what limits a lane that has a backlog. That is the zero value if the lane sends all that it has,
 // or has another problem that explains the backlog.
-func (l *lane) bottleneck(forwarders []*forwarder) (limit bottleneck, backlog int64) {
+func (l *lane) bottleneck(forwarders []*forwarder) (throttle bottleneck) {
 	for _, f := range forwarders {
 		via := f.via.Load()
 		if via == nil {
 			continue
 		}
-		shown, c := f.snapshot(), via.condition(true)
-		if c.state.worse(Throttled) || c.why == errBudget.Error() || shown.fault.state != "" || len(f.currentBlockers()) > 0 {
-			return bottleneck{}, 0
+		c := via.condition(true)
+		if c.state.worse(Throttled) || c.why == errBudget.Error() || f.snapshot().fault.state != "" || len(f.currentBlockers()) > 0 {
+			return bottleneck{}
 		}
-		if shown.cursor != nil {
-			backlog += shown.backlog(f.queue.DispatchedMax())
-		}
-		limit = cmp.Or(limit, throttles[c.why])
+		throttle = cmp.Or(throttle, throttles[c.why])
 	}
+	resting := l.set.pacer.look()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case backlog == 0:
-		return bottleneck{}, 0
-	case limit != bottleneck{}, time.Since(l.fullAt) > longPeriod*trendInterval:
-		return limit, backlog
+	case throttle != bottleneck{}, time.Since(l.fullAt) > longPeriod*trendInterval:
+		return throttle
 	case l.oneAtATime:
-		return byRoundTrips, backlog
+		return byRoundTrips
+	case resting:
+		return byProcessors
 	}
-	return byLink, backlog
+	return byLink
 }

@@ -102,6 +102,7 @@ func (s *Set) Problems() []health.Problem {
 		ranges := sender.Stats().Ranges
 		lost := slices.DeleteFunc(slices.Clone(ranges), func(r forward.Range) bool { return r.Unreceived.Messages > 0 })
 		found = slices.Concat(found, possibleLoss(name, lost, s.unreplayable(lost)), s.unreceived(name, ranges), schedulers[name].problems())
+		found = append(found, schedulers[name].stillGrowing()...)
 	}
 	return found
 }
@@ -121,9 +122,6 @@ func (s *scheduler) problems() (found health.List) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found = s.cut.problems(s.name)
-	if s.outage == nil {
-		found = append(found, s.growing...)
-	}
 	switch c := &s.sender.Load().contact; {
 	case s.outage != nil, c.err != nil: // the upstream is offline
 	case c.pending:

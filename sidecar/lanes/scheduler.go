@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
-	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -24,6 +23,7 @@ type scheduler struct {
 	deliveries *forward.Ledger // nil without Options.Ledger
 	settings   atomic.Pointer[Upstream]
 	sender     atomic.Pointer[sender]
+	growing    atomic.Pointer[[]growingBacklog]
 	tick       tick
 	changed    wake.Signal // wakes run
 	running    bool        // guarded by Set.mu
@@ -45,7 +45,6 @@ type scheduler struct {
 	throttle      condition // why entries were last held back
 	throttleUntil time.Time
 	counts        Counts
-	growing       health.List // see trend.go
 
 	// When live data last sent a request after look-ups, and its priority; see headStart. Guarded by mu.
 	openedAt  time.Time

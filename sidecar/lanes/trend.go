@@ -29,10 +29,11 @@ type sample struct {
 
 // A trend describes a lane for as long as it has more to send than its upstream gets.
 type trend struct {
-	lane    *lane
-	samples []sample // the oldest first
-	backlog int64
-	limit   bottleneck
+	lane       *lane
+	forwarders []*forwarder
+	samples    []sample // the oldest first
+	backlog    int64
+	limit      bottleneck
 }
 
 // rates returns the messages per second in a period that has ended ago samples before the newest. They are 0 if the
@@ -77,9 +78,7 @@ func (s *Set) watchTrends(ctx context.Context) {
 		trends = s.sampleTrends(trends)
 		for name, sched := range s.plan.Load().schedulers {
 			found := growingBacklogs(name, trends, time.Duration(sched.tick.linger.Load()))
-			sched.mu.Lock()
-			sched.growing = found
-			sched.mu.Unlock()
+			sched.growing.Store(&found)
 		}
 	}
 }
@@ -88,12 +87,16 @@ func (s *Set) watchTrends(ctx context.Context) {
 func (s *Set) sampleTrends(old map[*lane]*trend) map[*lane]*trend {
 	trends := map[*lane]*trend{}
 	for l, forwarders := range s.activeLanes() {
-		limit, backlog := l.bottleneck(forwarders)
+		backlog := backlogOf(forwarders)
+		if backlog == 0 {
+			continue
+		}
+		limit := l.bottleneck(forwarders)
 		if limit == (bottleneck{}) {
 			continue
 		}
 		t := cmp.Or(old[l], &trend{lane: l})
-		t.limit, t.backlog = limit, backlog
+		t.forwarders, t.limit, t.backlog = forwarders, limit, backlog
 		t.samples = append(t.samples[max(len(t.samples)-trendPeriods*longPeriod, 0):], l.sample(forwarders))
 		trends[l] = t
 	}
@@ -112,9 +115,39 @@ func (l *lane) sample(forwarders []*forwarder) sample {
 	return sample{at: time.Now(), in: stored - localOnly, out: out}
 }
 
+// A growingBacklog is a problem as of the last sample.
+type growingBacklog struct {
+	problem    health.Problem
+	forwarders []*forwarder
+}
+
+// stillGrowing returns the problems of the last sample, unless an outage or a drain has ended them since.
+func (s *scheduler) stillGrowing() (found health.List) {
+	growing := s.growing.Load()
+	if growing == nil || s.down() {
+		return nil
+	}
+	for _, g := range *growing {
+		if backlogOf(g.forwarders) > 0 {
+			found = append(found, g.problem)
+		}
+	}
+	return found
+}
+
+func backlogOf(forwarders []*forwarder) (backlog int64) {
+	for _, f := range forwarders {
+		shown := f.snapshot()
+		if shown.cursor != nil {
+			backlog += shown.backlog(f.queue.DispatchedMax())
+		}
+	}
+	return backlog
+}
+
 // growingBacklogs returns the problems of an upstream's largest backlogs that cannot catch up. While its backlogs
 // shrink in sum, a topic that lacks bandwidth only waits for its turn.
-func growingBacklogs(upstream string, trends map[*lane]*trend, linger time.Duration) (found health.List) {
+func growingBacklogs(upstream string, trends map[*lane]*trend, linger time.Duration) (found []growingBacklog) {
 	var growing []*trend
 	var gain float64
 	for l, t := range trends {
@@ -137,7 +170,7 @@ func growingBacklogs(upstream string, trends map[*lane]*trend, linger time.Durat
 			"the backlog of %s for upstream %s cannot catch up: %.1f messages a second come in and %.1f go out, because %s",
 			t.lane.topic, upstream, in, out, t.limit.cause)
 		p.Fix = t.limit.fix
-		found = append(found, p)
+		found = append(found, growingBacklog{p, t.forwarders})
 	}
 	return found
 }

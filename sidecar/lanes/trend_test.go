@@ -56,6 +56,18 @@ func TestBacklogThatCannotCatchUpNamesItsLimit(t *testing.T) {
 	}
 }
 
+func TestBacklogThatHasLeftIsNoProblem(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		s.limit(Profile{Rate: 10 * bodyBytes})
+		s.start()
+		want(t, "has a problem", s.produceUntilGrowing(20, time.Second, 2*time.Minute) != "", true)
+		s.limit(Profile{})
+		s.reload()
+		s.drained()
+		want(t, "problem", s.growingText(), "")
+	})
+}
+
 //test:long
 func TestBacklogThatWillCatchUpIsNoProblem(t *testing.T) {
 	for name, event := range map[string]func(*site){
