@@ -25,7 +25,12 @@ type edge struct {
 
 func (r *recipe) startEdge(file string, flags ...string) *edge {
 	r.t.Helper()
-	e := &edge{url: "http://" + r.input, data: r.t.TempDir()}
+	return r.startEdgeIn(r.t.TempDir(), file, flags...)
+}
+
+func (r *recipe) startEdgeIn(data, file string, flags ...string) *edge {
+	r.t.Helper()
+	e := &edge{url: "http://" + r.input, data: data}
 	command := []string{
 		harness.Binary(), "run", "-c", r.write(file, r.block(file)), "--set", "data=" + e.data,
 		"--set", "sidecar.inputs.http.listen=" + r.input, "--set", "sidecar.inputs.rocketmq.listen=" + harness.FreeAddr(r.t),
@@ -82,16 +87,17 @@ func (s status) delivered() bool {
 	return s.Status == "ok" && len(s.Health) == 0 && s.drained() && s.Refused+s.Gaps.Records+s.DeadLetters.Messages == 0
 }
 
-func (e *edge) awaitStatus(want func(status) bool) {
+func (e *edge) awaitStatus(want func(status) bool) (s status) {
 	e.t.Helper()
 	await(e.t, func() error {
-		var s status
+		s = status{}
 		fixture.Must(e.t, json.Unmarshal(get(e.t, e.url+"/v1/status"), &s))
 		if !want(s) {
 			return fmt.Errorf("unexpected status %+v", s)
 		}
 		return nil
 	})
+	return s
 }
 
 // drain ends the pause between two attempts, and waits until everything is delivered.

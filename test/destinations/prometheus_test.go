@@ -133,18 +133,38 @@ func (s *scraper) awaitSent() {
 // writeSample sends one reading by remote write. Prometheus itself sends no sample that is older than its process.
 func (e *edge) writeSample(n int, at time.Time) {
 	e.t.Helper()
+	sendSample(e.t, e.url+"/v1/topics/metrics/relay", sample{"reading", strconv.Itoa(n), n, at})
+}
+
+type sample struct {
+	metric, site string
+	value        int
+	at           time.Time
+}
+
+func sendSample(t *testing.T, url string, s sample) {
+	t.Helper()
+	req, err := remoteWrite(url, s)
+	fixture.Must(t, err)
+	_, err = readResponse(web.Do(req))
+	fixture.Must(t, err)
+}
+
+// remoteWrite returns a request of remote write 1.0 for the server or relay at url.
+func remoteWrite(url string, s sample) (*http.Request, error) {
 	field := func(number protowire.Number, parts ...[]byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), bytes.Join(parts, nil))
 	}
 	label := func(name, value string) []byte { return field(1, field(1, []byte(name)), field(2, []byte(value))) }
-	value := protowire.AppendFixed64(protowire.AppendTag(nil, 1, protowire.Fixed64Type), math.Float64bits(float64(n)))
-	timestamp := protowire.AppendVarint(protowire.AppendTag(nil, 2, protowire.VarintType), uint64(at.UnixMilli()))
-	series := field(1, label("__name__", "reading"), label("n", strconv.Itoa(n)), field(2, value, timestamp))
+	value := protowire.AppendFixed64(protowire.AppendTag(nil, 1, protowire.Fixed64Type), math.Float64bits(float64(s.value)))
+	timestamp := protowire.AppendVarint(protowire.AppendTag(nil, 2, protowire.VarintType), uint64(s.at.UnixMilli()))
+	series := field(1, label("__name__", s.metric), label("site", s.site), field(2, value, timestamp))
 
-	req, err := http.NewRequest(http.MethodPost, e.url+"/v1/topics/metrics/relay/api/v1/write", bytes.NewReader(snappy.Encode(nil, series)))
-	fixture.Must(e.t, err)
+	req, err := http.NewRequest(http.MethodPost, url+"/api/v1/write", bytes.NewReader(snappy.Encode(nil, series)))
+	if err != nil {
+		return nil, err
+	}
 	req.Header.Set("Content-Type", "application/x-protobuf")
 	req.Header.Set("Content-Encoding", "snappy")
-	_, err = readResponse(web.Do(req))
-	fixture.Must(e.t, err)
+	return req, nil
 }
