@@ -93,7 +93,7 @@ type reply struct {
 // exchange writes a request and returns its response. It closes the connection unless that can carry another request.
 func (c *conn) exchange(ctx context.Context, req *http.Request, call call) (*reply, error) {
 	const headerBytes = 1 << 10
-	began, size := time.Now(), int(req.ContentLength)+headerBytes
+	began, size := time.Now(), call.weight()+headerBytes
 	c.meter.Begin(size)
 	defer c.meter.End(size)
 	defer context.AfterFunc(ctx, c.close)()

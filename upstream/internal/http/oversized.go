@@ -1,6 +1,7 @@
 package http
 
 import (
+	"encoding/binary"
 	"hash/crc32"
 	"net/http"
 	"slices"
@@ -11,9 +12,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// This file takes a relayed request that fits into a message only when compressed through another sidecar's HTTP input.
+// This file sends the relayed requests that fit into a message only when they are compressed.
 
-// keepCompressed gives the exported form of such a request its stored body back, as gzip.
+// keepCompressed gives the exported form of such a request its stored body back, as gzip, for another sidecar's input.
 func keepCompressed(exported, stored *message.Message) {
 	inZlib := stored.SysFlag&(message.Compressed|message.CompressionMask) == message.Compressed|message.CompressionZlib
 	if !inZlib || property(stored, httpprops.RelayCompression) != httpprops.InZlib {
@@ -47,4 +48,15 @@ func (c *call) undoCompression(m *message.Message) {
 	if property(m, httpprops.ContentType) == "" {
 		c.header.Set("Content-Type", mediaType(original))
 	}
+}
+
+// weight returns the size for which a call gets more time than the timeout. A small body in gzip can keep its server
+// busy for long, so a part of the plain size in its trailer counts too.
+func (c *call) weight() int {
+	const trailer, plainPerByte = 4, 8
+	if c.header.Get("Content-Encoding") != "gzip" || len(c.body) < trailer {
+		return len(c.body)
+	}
+	plain := min(binary.LittleEndian.Uint32(c.body[len(c.body)-trailer:]), httpapi.MaxRequest)
+	return max(len(c.body), int(plain)/plainPerByte)
 }

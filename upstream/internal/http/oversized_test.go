@@ -5,7 +5,11 @@ import (
 	"net/http"
 	"net/url"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -30,4 +34,15 @@ func TestCompressedRequestPassesAnotherSidecar(t *testing.T) {
 			t.Errorf("the server gets %d bytes with %v", len(c.body), c.header)
 		}
 	}
+}
+
+func TestServerGetsTimeForThePlainSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(t, func(http.ResponseWriter, received) { time.Sleep(15 * time.Second) })
+		ms := forwardtest.Spooled(0, 1)
+		ms[0].Body = httpapi.Encode("gzip", make([]byte, 5<<20))
+		ms[0].Properties = message.AppendProperty(ms[0].Properties, httpprops.ContentEncoding, "gzip")
+		_, err := s.driver(Options{URL: "/hook"}).Send(t.Context(), forwardtest.Orders(1, ms))
+		fixture.Must(t, err)
+	})
 }
