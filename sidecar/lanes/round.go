@@ -15,9 +15,10 @@ func (f *forwarder) cutToRound(t *transmission, pending forward.Pending) {
 	case !ok || sent.Partial():
 	case sent.Len() < t.outgoing:
 		t.cutAfter(sent.Len())
-		t.to, t.full = t.from+int64(len(t.fates)), true
-		t.outgoing, t.maxOutgoing = sent.Len(), sent.Len()
-		f.roundReach = max(2*len(t.fates), f.roundReach/2)
+		t.to, t.outgoing, t.full = t.from+int64(len(t.fates)), sent.Len(), true
+		if sent.RoundFull {
+			t.maxOutgoing, f.roundReach = t.outgoing, max(2*len(t.fates), f.roundReach/2)
+		}
 	case len(t.fates) >= f.roundReach:
 		f.roundReach *= roundGrowth
 	}

@@ -179,7 +179,7 @@ func (t *Transfer) recordStored(r *request, accepted int) {
 		found = true
 		if i >= accepted && r.caps.Probes {
 			s := t.State.searching()
-			s.storedTo, s.itemized = max(s.storedTo, slot.Offset+1), s.itemized || !t.Probe
+			s.storedTo, s.itemized = max(s.storedTo, slot.Offset+1), s.itemized || !t.Probe || slot.Partial
 			s.cover = cover{s.storedTo, t.attempt, time.Now()}
 			if t.Probe || r.caps.Series == nil {
 				s.nearGood = max(s.nearGood, slot.Offset+1)

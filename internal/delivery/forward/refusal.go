@@ -57,7 +57,7 @@ type search struct {
 	delayed  delayed
 	failed   map[int64]failure // by offset
 	codes    map[int]attempt   // the first that has met each SuspectError.Code
-	itemized bool              // the receiver has given the messages of one request different outcomes
+	itemized bool              // the receiver has given the messages or records of one request different outcomes
 	run
 }
 
@@ -197,7 +197,7 @@ func (t *Transfer) judge(err error) error {
 func (t *Transfer) reject(err error, blamed bool) error {
 	s, at := t.State.searching(), t.slots[t.result.Accepted].Offset
 	// Bad messages often come in runs, of which each then crosses the link once.
-	s.since, s.alone = cmp.Or(s.since, time.Now()), !t.caps.Pipelined || t.Trial
+	s.since, s.alone = cmp.Or(s.since, time.Now()), !t.caps.Pipelined && !s.itemized || t.Trial
 	if at < s.rejectedTo && !errors.Is(err, s.stuck.rejection) { // the receiver may change until the caller has space
 		s.stuck = stuck{err, at, time.Now(), t.core.replays.Load()}
 		t.State.forgetRejections()

@@ -47,6 +47,8 @@ type Transfer struct {
 	Idle  time.Duration
 	// WireBytes is the size of its requests so far. Only drivers that compress whole requests count it.
 	WireBytes int
+	// RoundFull means that the batch was shortened because a round trip carries no more, and not to find a refused message.
+	RoundFull bool
 
 	core      *Core
 	publisher Publisher
@@ -229,7 +231,7 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 		return nil
 	}
 	if err == nil && r.caps.Rounds && t.MayShorten && !slots[0].Remembered {
-		t.slots = t.slots[:t.next]
+		t.slots, t.RoundFull = t.slots[:t.next], n < len(slots)
 	}
 	return err
 }

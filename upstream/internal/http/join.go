@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"net/http"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -75,4 +76,10 @@ func (r *request) rejectTogether(resp *response) {
 		m.slot.Err = rejection
 	}
 	r.memory().joinPenalty = maxJoined - len(r.members)/2
+}
+
+// mayExceedLimit reports whether a response to a relayed request counts like a 413. Some servers limit the records of a
+// request with 400, which a shipper's own requests would not have met.
+func (r *request) mayExceedLimit(resp *response) bool {
+	return r.target != "" && resp.status == http.StatusBadRequest && (r.size > largeBody || !r.joined())
 }

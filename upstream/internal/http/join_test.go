@@ -166,3 +166,19 @@ func TestLostResponseMakesNoDeadLetterAtPrometheus(t *testing.T) {
 		})
 	}
 }
+
+func TestLimitOfRecordsIsRemembered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refusals := 0
+		d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
+			if strings.Count(r.body, "\n") > 100 {
+				refusals++
+				w.WriteHeader(http.StatusBadRequest)
+			}
+		})).driver(Options{})
+		dead, waiting := deliver(t, d, relayedWith(1000, strings.Repeat("t", 1000)+" v=1 %d\n", "/write?db=a"))
+		if len(dead) > 0 || waiting > 0 || refusals != 3 {
+			t.Errorf("%d refusals, dead letters %v, %d wait", refusals, dead, waiting)
+		}
+	})
+}

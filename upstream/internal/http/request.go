@@ -149,7 +149,7 @@ func (r *request) judgeFailure(resp *response) error {
 	if resp.ordered && resp.invalidData && !r.members[0].slot.FirstCopy {
 		resp.text += "; an earlier attempt may have stored it"
 	}
-	if resp.tooLarge() {
+	if resp.tooLarge() || r.mayExceedLimit(resp) {
 		r.d.size.exceeded(len(r.members), r.size)
 	}
 	return r.refusal(resp)
