@@ -82,6 +82,7 @@ var neighbours = map[string][]string{
 	"internal/rocketmq/handler":           {"remoting"},
 	"internal/delivery/httpforward":       {"internal/net/link"},
 	"internal/props/mqttprops":            {"internal/props/httpprops"},
+	"internal/delivery/httpapi":           {"protocol/message"},
 	"internal/delivery/template":          {"internal/props/origin", "protocol/cargo", "protocol/message"},
 	"internal/props/origin":               {"protocol/cargo", "protocol/message"},
 	"internal/delivery/forward":           {"internal/fleet"},
