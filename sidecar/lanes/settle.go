@@ -88,6 +88,7 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward
 		}
 	case rejected != nil:
 		t.cutAfter(r.Accepted)
+		f.maxInFlight = 0
 		if !r.Remembered {
 			f.maxInFlight = max(f.settledRun+int64(len(t.fates)), 1)
 		}
