@@ -31,7 +31,7 @@ func (c *Cursor) Queue() *Queue { return (*Queue)(c.inner().Queue()) }
 // Offset returns the queue offset of the next message to read.
 func (c *Cursor) Offset() int64 { return c.inner().Offset() }
 
-// Durable returns the offset that a restart would begin with.
+// Durable returns the lowest offset that a restart could begin with.
 func (c *Cursor) Durable() int64 { return c.inner().Durable() }
 
 // Life distinguishes the incarnations of a topic, also across restarts. Cursors created after a deletion
@@ -108,3 +108,12 @@ func (s *Spool) RenameCursors(names map[string]string, queues ...*Queue) error {
 // offsets and before it writes them. State that f makes durable is thus never older than a durable cursor.
 // f must not save cursors or wait for a caller that does.
 func (s *Spool) BeforeCursorSave(f func()) { s.queues.Cursors().BeforeSave(f) }
+
+// RecordProgress makes a cursor's offset survive a crash of the process, without a flush. It does not call the function of
+// BeforeCursorSave. After a power cut or a failed write, and in a replicated spool, only Cursor.Durable is certain.
+func (s *Spool) RecordProgress(c *Cursor) {
+	_ = s.whileOpen(func() error { // a closed spool has no progress
+		s.queues.Cursors().RecordProgress(c.inner())
+		return nil
+	})
+}

@@ -100,9 +100,10 @@ var neighbours = map[string][]string{
 	// Each part of the spool knows only earlier ones, and none knows the facade.
 	"spool/internal/storedir":     {"spool/held", "spool/segment"},
 	"spool/internal/checkpoint":   {"spool/segment"},
+	"spool/internal/progress":     {"spool/segment"},
 	"spool/internal/commitlog":    slices.Concat(spoolBase, []string{"spool/held", "spool/index", "spool/record"}),
 	"spool/internal/seed":         {"spool/held", "spool/internal/checkpoint", "spool/internal/commitlog"},
-	"spool/internal/consumequeue": slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/seed", "spool/pack", "spool/positions", "spool/record", "spool/tombstones"}),
+	"spool/internal/consumequeue": slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/progress", "spool/internal/seed", "spool/pack", "spool/positions", "spool/record", "spool/tombstones"}),
 	"spool/internal/keyindex":     slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/held", "spool/index"}),
 	"spool/internal/retention":    slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/internal/seed", "spool/held"}),
 	"spool/internal/logtest":      slices.Concat(spoolBase, []string{"spool/internal/commitlog"}),

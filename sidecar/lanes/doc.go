@@ -22,7 +22,8 @@
 //
 // When a sender finds that its upstream has lost messages, it records that durably, and repair.go rewinds the
 // cursor. Each save of the cursors first saves where the upstream stored the messages; otherwise a crash would
-// hide a loss between the two.
+// hide a loss between the two. Where no upstream of a route has such positions, each settled batch also records the
+// cursor without a flush (progress.go), so that a crash of the process repeats only the requests in flight.
 //
 // Lock order: the operator's lock, the Set, a forwarder, the quota file, a scheduler, its quota. No sender runs
 // under any of them.

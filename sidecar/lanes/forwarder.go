@@ -30,7 +30,7 @@ const (
 //
 // Each event ends in planLocked, which decides what to send next and enqueues the forwarder for that.
 // The cursor moves only past settled messages. So a crash sends again what was in flight, and what was
-// settled since the cursors were last saved.
+// settled since the cursors were last saved or recorded (progress.go).
 type forwarder struct {
 	lane        *lane
 	queue       *spool.Queue

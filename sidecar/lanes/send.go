@@ -36,6 +36,7 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 	divert()
 	began := time.Now()
 	pending := f.start(t, b)
+	pipelined = pipelined && !t.settlesFirst(pending)
 	rest := f.lane.set.pacer.restAfter(time.Since(began))
 	if t.track == liveTrack || t.policy.Ack == protocol.LevelUpstream { // in the latter case producers wait for it
 		rest = 0

@@ -32,6 +32,7 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 	t.cutShort = true
 	if !void && f.current() { // otherwise the offsets belong to other messages by now
 		err := f.acceptLocked(ctx, t, r)
+		f.recordProgressLocked(t)
 		if err != nil && ctx.Err() == nil {
 			f.faultLocked(err)
 		} else if len(t.fates) > 0 {

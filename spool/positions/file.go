@@ -268,5 +268,16 @@ func writeList(w io.Writer, at List, sequence int64) error {
 	return err
 }
 
+// Sequence returns the number of the save that Open has read, or that has just succeeded. It is 0 in a new store.
+func (f *File) Sequence() int64 {
+	if f.sum == 0 && f.list.Loss() == nil {
+		return 0
+	}
+	return f.moves.sequence
+}
+
+// SkipSequence leaves out a number before that of the next save.
+func (f *File) SkipSequence() { f.moves.sequence++ }
+
 // Close closes the files.
 func (f *File) Close() error { return f.moves.close() }

@@ -37,6 +37,9 @@ type Features struct {
 	// BatchLimit returns how many messages of a source one round trip carries, or 0 for any number. A larger batch
 	// takes several, which a Window would mistake for a full link.
 	BatchLimit func() int
+	// CursorSuffices reports whether acknowledgements leave nothing in the Ledger that must be saved before the spool's
+	// cursor passes them, such as their positions at the upstream. It does not block.
+	CursorSuffices func() bool
 	// UseLedger gives the Sender its identity and its delivery state, before any other call.
 	UseLedger func(*Ledger)
 	// Replays means that the upstream is an HTTP server other than a sidecar, and so the end of a relayed request's way.

@@ -276,6 +276,9 @@ func (t *Transfer) Pipelining() bool {
 	return len(t.requests) > 0 || t.State.inFlight > 1 && t.State.Ticket != 0
 }
 
+// AwaitsResponses reports whether Start has left requests in flight.
+func (t *Transfer) AwaitsResponses() bool { return len(t.requests) > 0 }
+
 // Wait returns the result of the batch; see Pending.
 func (t *Transfer) Wait() Result {
 	st := t.State

@@ -1,5 +1,7 @@
 package forward
 
+import "slices"
+
 // Unreceived describes the messages of a Range that the upstream has acknowledged and dropped for lack of a subscriber.
 // Subscribers may have got the others.
 type Unreceived struct {
@@ -24,6 +26,13 @@ func (l *Ledger) ReportUnreceived(source Source, offset int64, u Unreceived) {
 	if !l.extendUnreceived(r) {
 		l.reportRange(r)
 	}
+}
+
+// AllReceived reports whether no range of ReportUnreceived is open, and so none can have unsaved growth.
+func (l *Ledger) AllReceived() bool {
+	l.table.mu.Lock()
+	defer l.table.mu.Unlock()
+	return !slices.ContainsFunc(l.section.ranges, func(r Range) bool { return r.Unresolved && r.Unreceived.Messages > 0 })
 }
 
 func (l *Ledger) extendUnreceived(r Range) (extended bool) {

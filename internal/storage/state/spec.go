@@ -116,6 +116,7 @@ var specs = []Spec{
 
 	{Name: "abort"},
 	{Name: "ballast"},
+	{Name: "cursors.progress"},
 	{Name: "format.json"},
 	{Name: "lock"},
 	{Name: manifestName},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/spool/internal/progress"
 	"github.com/sluicemq/sluice/spool/positions"
 )
 
@@ -38,7 +39,7 @@ func (c *Cursor) Queue() *Queue { return c.queue }
 // Offset returns the queue offset of the next message to read.
 func (c *Cursor) Offset() int64 { return c.offset.Load() }
 
-// Durable returns the offset that a restart would begin with.
+// Durable returns the lowest offset that a restart could begin with.
 func (c *Cursor) Durable() int64 { return c.durable.Load() }
 
 // Since returns the log offset of the topic's last deletion before the cursor was created.
@@ -94,6 +95,9 @@ type CursorSet struct {
 	savedAt  atomic.Pointer[time.Time] // when the last attempt to save ended
 	lost     atomic.Int64              // messages deleted before a cursor read them
 
+	progress       *progress.File // nil in a replicated store
+	progressFailed atomic.Bool
+
 	saveMu     longlock.Mutex // taken before mu
 	file       *positions.File
 	beforeSave func() // may be nil
@@ -116,7 +120,9 @@ func (set *CursorSet) Get(name string, q *Queue, start int64) *Cursor {
 	set.store.mu.Lock() // waits for a deletion in progress
 	since := q.topic.deletedAt.Load()
 	set.store.mu.Unlock()
-	c := set.add(newCursor(name, q, since, start, start))
+	c := newCursor(name, q, since, start, start)
+	set.resume(c) // a crash may have come before its first save
+	c = set.add(c)
 	set.markDirty()
 	return c
 }
@@ -214,6 +220,7 @@ func (set *CursorSet) Remove(name string, queues []*Queue) error {
 		chosen[q] = true
 	}
 	set.remove(func(c *Cursor) bool { return c.name == name && chosen[c.queue] })
+	set.pauseSaves(set.voidProgress)
 	defer set.store.dir.SpaceCheck.Notify()
 	return set.Save()
 }
@@ -226,7 +233,7 @@ func (set *CursorSet) Rewind(to map[*Cursor]int64, pauseRetention func(func())) 
 	if set.store.replicated() {
 		outer, inner = inner, outer
 	}
-	outer(func() { inner(func() { rewind(to) }) })
+	outer(func() { inner(func() { set.rewind(to) }) })
 }
 
 func (set *CursorSet) pauseSaves(f func()) {
@@ -235,7 +242,8 @@ func (set *CursorSet) pauseSaves(f func()) {
 	f()
 }
 
-func rewind(to map[*Cursor]int64) {
+func (set *CursorSet) rewind(to map[*Cursor]int64) {
+	set.voidProgress()
 	for c, offset := range to {
 		offset = min(max(offset, c.queue.Min()), c.Offset())
 		c.offset.Store(offset)
@@ -255,6 +263,7 @@ func (set *CursorSet) Rename(names map[string]string, queues []*Queue) error {
 		}
 	}
 	set.saveMu.Lock() // no save may see half of the change
+	set.voidProgress()
 	set.remove(func(c *Cursor) bool { return replaced[c] })
 	for old, name := range renamed { // added first, so that the messages are always retained
 		set.add(newCursor(name, old.queue, old.since, old.Offset(), old.Durable()))

@@ -84,6 +84,9 @@ func (set *CursorSet) write(save func(*positions.File, positions.List) error) er
 	for i, c := range list.cursors {
 		c.durable.Store(list.offsets[i])
 	}
+	if set.progress != nil {
+		set.progress.Saved(set.file.Sequence())
+	}
 	return nil
 }
 
@@ -178,6 +181,7 @@ func (set *CursorSet) load(mustSave bool) error {
 			rewound = true
 		}
 	}
+	set.loadProgress()
 	if !rewound {
 		return nil
 	}

@@ -94,6 +94,9 @@ func (s *Store) Close() error {
 	if s.layout.Load() != nil {
 		errs = append(errs, s.files().close())
 	}
+	if s.cursors.progress != nil {
+		s.cursors.progress.Close()
+	}
 	if s.cursors.file != nil {
 		errs = append(errs, s.cursors.file.Close())
 	}

@@ -108,5 +108,6 @@ func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.client.pool.link,
 		Probe: d.probe, Verify: d.verify, Replays: !d.url.Input,
+		CursorSuffices: func() bool { return !d.mayKeepCursors() },
 	}
 }

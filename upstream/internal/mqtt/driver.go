@@ -148,7 +148,8 @@ func (d *Driver) Reset(r forward.Remedy) {
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination(), Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, UseSecret: d.usePassword, Link: d.link,
-		Probe: d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems, PacedBacklog: true,
+		CursorSuffices: func() bool { return d.Ledger().AllReceived() },
+		Probe:          d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems, PacedBacklog: true,
 	}
 }
 
