@@ -77,6 +77,9 @@ func (s *scheduler) slowLocked(t *transmission, accepted int64, pause time.Durat
 		batch = 2 * rate
 	default:
 		batch = rate / pacedBatches
+		if t.waitedForResult() { // only one batch goes in each round trip
+			batch = max(batch, rate*t.sendTime.Seconds())
+		}
 	}
 	s.pace = pace{bucket: bucket{rate: rate, at: now}, slowedAt: now, resumeAt: s.quietUntil, base: rate, batch: batch, quota: old.active(t.since)}
 }

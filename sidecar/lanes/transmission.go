@@ -293,7 +293,7 @@ func (t *transmission) complete(r forward.Result) {
 		t.chargeWireLocked(wire)
 		s.setRateLocked()
 		// Not after a failure, or a topic that gets no responses would keep the whole window.
-		t.entry.serial = r.Err == nil && !t.sentAt.IsZero() && t.sendTime > time.Since(t.sentAt)*15/16
+		t.entry.serial = r.Err == nil && t.waitedForResult()
 		if r.Accepted > 0 {
 			if r.Err == nil && !t.sentAt.IsZero() {
 				t.updateWindowLocked()
@@ -327,6 +327,11 @@ func (t *transmission) complete(r forward.Result) {
 	for _, remedy := range remedies {
 		t.sender.Reset(remedy)
 	}
+}
+
+// waitedForResult reports whether the sender was busy with the batch until it had the result, which has just come.
+func (t *transmission) waitedForResult() bool {
+	return !t.sentAt.IsZero() && t.sendTime > time.Since(t.sentAt)*15/16
 }
 
 // release returns whatever the permit still holds.
