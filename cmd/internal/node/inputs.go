@@ -24,8 +24,6 @@ type input struct {
 	unix   configs.UnixSocket
 	tls    configs.TLS
 
-	relayTopic string
-
 	configure func(*Node, *sidecar.Options, *configs.Doors, *tls.Config)
 	port      func(*sidecar.Sidecar, listen.Network) string // returns the bound TCP or UDP address
 }
@@ -36,7 +34,7 @@ func (in input) section() string { return "sidecar.inputs." + in.name }
 func inputsOf(d *configs.Doors) []input {
 	return []input{
 		{name: "rocketmq", limits: d.RocketMQ.Limits, users: d.RocketMQ.Users, unix: d.RocketMQ.Unix, tls: d.RocketMQ.TLS, configure: configureRocketMQ, port: rocketMQPort},
-		{name: "http", limits: d.HTTP.Limits, users: d.HTTP.Users, unix: d.HTTP.Unix, tls: d.HTTP.TLS, relayTopic: d.HTTP.RelayTopic, configure: configureHTTP, port: httpPort},
+		{name: "http", limits: d.HTTP.Limits, users: d.HTTP.Users, unix: d.HTTP.Unix, tls: d.HTTP.TLS, configure: configureHTTP, port: httpPort},
 		{name: "mqtt", limits: d.MQTT.Limits, users: d.MQTT.Users, tls: d.MQTT.TLS, configure: configureMQTT, port: mqttPort},
 		{name: "syslog", limits: d.Syslog.Limits, tls: d.Syslog.TLS, configure: configureSyslog, port: syslogPort},
 		{name: "tail", limits: d.Tail.Limits, configure: configureTail},
@@ -72,7 +70,9 @@ func ingestSettings(c *configs.Config) (_ ingest.Settings, err error) {
 	all := ingest.Settings{}
 	for _, in := range inputsOf(&c.Sidecar.Doors) {
 		settings := inputSettings(in.limits, in.users)
-		settings.RelayTopic = in.relayTopic
+		if in.name == "http" {
+			settings.RelayTopic = c.Sidecar.Doors.HTTP.RelayTopic
+		}
 		settings.Peers, err = sockets.NewCircle(in.unix.Users, in.unix.Groups)
 		if err != nil {
 			return nil, fmt.Errorf("%s.unix: %w", in.section(), err)
