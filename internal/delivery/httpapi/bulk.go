@@ -60,9 +60,9 @@ func SplitActions(body []byte) (actions []Action) {
 	return actions
 }
 
-// bulkPart requires the last action's document, because the next request's action would be taken for it. All requests are one
-// series, since an action can name any index.
-func bulkPart(_ *Request, body []byte, _ int) *Part {
+// bulkPart requires the last action's document, because the next request's action would be taken for it. All requests with ids
+// share a series, since an action can name any index.
+func bulkPart(r *Request, body []byte, _ int) *Part {
 	actions := SplitActions(body)
 	if actions == nil {
 		return nil
@@ -71,8 +71,11 @@ func bulkPart(_ *Request, body []byte, _ int) *Part {
 	if last.Name != "delete" && !bytes.Contains(bytes.TrimSpace(last.Text), []byte("\n")) {
 		return nil
 	}
-	p := linesPart("bulk", bytes.TrimSpace(body))
+	p := linesPart(r.URL.Path, bytes.TrimSpace(body))
 	p.Actions = len(actions)
+	if bytes.Contains(body, []byte(`"_id"`)) {
+		p.Series = append(p.Series, "documents with ids")
+	}
 	return p
 }
 

@@ -32,15 +32,21 @@ func probeInfluxDB(path string) (Acknowledgement, bool) {
 
 // influxPart requires timestamps. InfluxDB gives one time to all points of a request that have none, and so keeps only one of each series.
 func influxPart(r *Request, body []byte, _ int) *Part {
+	query, p := r.URL.Query(), linesPart(r.URL.RequestURI(), body)
+	var last []byte
 	for rest := body; len(rest) > 0; {
 		n := timedPoint(rest)
 		if n == 0 {
 			return nil
 		}
-		rest = rest[n:]
+		point := bytes.TrimSpace(rest[:n])
+		measurement := point[:max(bytes.IndexAny(point, ", "), 0)]
+		if len(measurement) > 0 && !bytes.Equal(measurement, last) {
+			p.Series = append(p.Series, query.Get("db")+query.Get("bucket")+" "+string(measurement))
+		}
+		rest, last = rest[n:], measurement
 	}
-	query := r.URL.Query()
-	return linesPart("influxdb "+query.Get("db")+query.Get("bucket"), body)
+	return p
 }
 
 // timedPoint returns the length of the first point, empty line or comment. It returns 0 if a point lacks its timestamp, or

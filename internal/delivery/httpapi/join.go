@@ -21,8 +21,8 @@ const plainFactor = 3
 
 // A Part is the content of a request that can be joined with others.
 type Part struct {
-	// Series is equal for requests that may write to the same place, and so must keep their order.
-	Series string
+	// Series names what the request may write to. Requests that have one in common must keep their order.
+	Series []string
 	// Size is what the part counts against the size limit of a request.
 	Size int
 	// Actions is the number of results that it gets from a bulk API.
@@ -54,7 +54,9 @@ func (a *API) Part(r *Request, limit int) *Part {
 	shared := maps.Clone(r.Header)
 	maps.DeleteFunc(shared, func(name string, _ []string) bool { return requestHeader.MatchString(name) })
 	p.envelope += fmt.Sprintf("%q %q", r.URL.RequestURI(), shared) // a map is printed in the order of its keys
-	p.Series += "\n" + r.Header.Get("X-Scope-OrgID")               // the tenant of Loki, Mimir and Tempo
+	for i := range p.Series {
+		p.Series[i] += "\n" + r.Header.Get("X-Scope-OrgID") // the tenant of Loki, Mimir and Tempo
+	}
 	p.Size, p.encoding = max(len(r.Body), len(p.records)/plainFactor), r.encoding()
 	return p
 }
@@ -83,7 +85,7 @@ func linesPart(series string, body []byte) *Part {
 	if !bytes.HasSuffix(body, []byte("\n")) {
 		body = append(slices.Clip(body), '\n')
 	}
-	return &Part{Series: series, records: body, assemble: concatenate}
+	return &Part{Series: []string{series}, records: body, assemble: concatenate}
 }
 
 // protobufPart returns nil unless a message has only the given repeated fields.
@@ -93,7 +95,7 @@ func protobufPart(series string, body []byte, repeated ...protowire.Number) *Par
 	if !wellFormed || !known {
 		return nil
 	}
-	return &Part{Series: series, records: body, assemble: concatenate}
+	return &Part{Series: []string{series}, records: body, assemble: concatenate}
 }
 
 var listStart = regexp.MustCompile(`^\s*\{\s*("\w+")\s*:\s*\[`)
@@ -112,7 +114,7 @@ func jsonPart(series string, body []byte) *Part {
 	}
 	name := string(start[1])
 	return &Part{
-		Series: series, envelope: name, records: bytes.Trim(list[1:len(list)-1], space),
+		Series: []string{series}, envelope: name, records: bytes.Trim(list[1:len(list)-1], space),
 		assemble: func(records [][]byte) []byte {
 			return fmt.Appendf(nil, "{%s:[%s]}", name, bytes.Join(records, []byte(",")))
 		},

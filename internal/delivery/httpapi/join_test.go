@@ -110,6 +110,20 @@ func TestJoinedBodyHasAllRecordsInOrder(t *testing.T) {
 	}
 }
 
+func shareSeries(a, b *Request) bool {
+	return slices.ContainsFunc(partOf(a).Series, func(series string) bool { return slices.Contains(partOf(b).Series, series) })
+}
+
+func TestBulkRequestsToDifferentPathsAreOrderedOnlyWithIDs(t *testing.T) {
+	const withID = `{"delete":{"_index":"a","_id":"1"}}`
+	first := post("/a/_bulk", withID)
+	for next, want := range map[*Request]bool{post("/_bulk", withID): true, post("/a/_bulk", twoDocuments): true, post("/b/_bulk", twoDocuments): false} {
+		if shareSeries(first, next) != want {
+			t.Errorf("%s has the series %q", next.URL, partOf(next).Series)
+		}
+	}
+}
+
 func TestOnlyRequestsWithTheSameMeaningAreJoined(t *testing.T) {
 	const point = "t v=1 1"
 	first := post("/write?db=a", point, "Content-Md5", "x", "Traceparent", "1", "User-Agent", "a")
@@ -117,14 +131,15 @@ func TestOnlyRequestsWithTheSameMeaningAreJoined(t *testing.T) {
 		next             *Request
 		fits, sameSeries bool
 	}{
-		"another trace":     {post("/write?db=a", point, "Traceparent", "2", "X-Request-Id", "3", "User-Agent", "b"), true, true},
-		"another precision": {post("/write?db=a&precision=s", point), false, true},
-		"an unknown header": {post("/write?db=a", point, "X-Project", "b"), false, true},
-		"another database":  {post("/write?db=b", point), false, false},
-		"another tenant":    {post("/write?db=a", point, "X-Scope-OrgID", "b"), false, false},
+		"another trace":       {post("/write?db=a", point, "Traceparent", "2", "X-Request-Id", "3", "User-Agent", "b"), true, true},
+		"another precision":   {post("/write?db=a&precision=s", point), false, true},
+		"another measurement": {post("/write?db=a&precision=s", "u v=1 1"), false, false},
+		"an unknown header":   {post("/write?db=a", point, "X-Project", "b"), false, true},
+		"another database":    {post("/write?db=b", point), false, false},
+		"another tenant":      {post("/write?db=a", point, "X-Scope-OrgID", "b"), false, false},
 	} {
 		joined := joinTwo(first, c.next)
-		if (joined != nil) != c.fits || (partOf(first).Series == partOf(c.next).Series) != c.sameSeries {
+		if (joined != nil) != c.fits || shareSeries(first, c.next) != c.sameSeries {
 			t.Errorf("%s: joined as %v, in the series %q", name, joined, partOf(c.next).Series)
 		}
 		if joined != nil && !slices.Equal(slices.Collect(maps.Keys(joined.Header)), []string{"User-Agent"}) {

@@ -26,7 +26,7 @@ var remoteWrite2 = &API{
 		if mergeSymbols([][]byte{body}) == nil {
 			return nil
 		}
-		return &Part{Series: r.URL.Path, records: body, assemble: mergeSymbols}
+		return &Part{Series: []string{r.URL.Path}, records: body, assemble: mergeSymbols}
 	},
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"time"
 
@@ -22,6 +23,9 @@ const (
 	slowResponse = 50 * time.Millisecond
 )
 
+// A series is one of httpapi.Part.Series, as one edge writes to it.
+type series struct{ edge, name string }
+
 // joins reports whether the relayed requests of the batch are joined. A server may store the records that follow a refused one.
 func (p *publisher) joins() bool {
 	return len(p.t.Messages) > 1 && !p.t.KeepKeyOrder && (p.t.Backlog || p.d.latency.get() >= slowResponse)
@@ -33,17 +37,26 @@ func (r *request) allowJoining(m *message.Message) {
 	if part == nil {
 		return
 	}
-	part.Series += "\n" + string(origin.Of(m.Properties))
+	edge := string(origin.Of(m.Properties))
+	r.series = map[series]bool{}
+	for _, name := range part.Series {
+		r.series[series{edge, name}] = true
+	}
 	r.parts, r.size, r.members[0].actions = []*httpapi.Part{part}, part.Size, part.Actions
 }
 
 func (r *request) joined() bool { return len(r.parts) > 1 }
 
-func (r *request) sameSeries(other *request) bool {
-	return r.parts != nil && other.parts != nil && r.parts[0].Series == other.parts[0].Series
+func (r *request) sharesSeries(next *request) bool {
+	for s := range next.series {
+		if r.series[s] {
+			return true
+		}
+	}
+	return false
 }
 
-// join appends a request of the same series, if it fits.
+// join appends a request with which it shares a series, if it fits.
 func (r *request) join(next *request) bool {
 	full := len(r.parts) >= maxJoined-r.memory().joinPenalty || r.size+next.size > r.d.size.get()
 	if full || r.call.method != next.call.method || !r.parts[0].Fits(next.parts[0]) {
@@ -52,6 +65,7 @@ func (r *request) join(next *request) bool {
 	r.parts = append(r.parts, next.parts...)
 	r.members = append(r.members, next.members...)
 	r.size += next.size
+	maps.Copy(r.series, next.series)
 	return true
 }
 

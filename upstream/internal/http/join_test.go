@@ -3,6 +3,7 @@ package http
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -179,6 +180,23 @@ func TestLimitOfRecordsIsRemembered(t *testing.T) {
 		dead, waiting := deliver(t, d, relayedWith(1000, strings.Repeat("t", 1000)+" v=1 %d\n", "/write?db=a"))
 		if len(dead) > 0 || waiting > 0 || refusals != 3 {
 			t.Errorf("%d refusals, dead letters %v, %d wait", refusals, dead, waiting)
+		}
+	})
+}
+
+func TestRequestWaitsForAllThatItCouldOverwrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := forwardtest.Orders(0, relayedWith(5, "%d", "/write?db=a", "/write?db=a&precision=s"))
+		for i, measurement := range "tutuu" {
+			b.Messages[i].Body = fmt.Appendf(nil, "%c v=%d 0\n", measurement, i)
+		}
+		b.Backlog = true
+		began, rounds := time.Now(), map[string]time.Duration{}
+		d := newServer(t, slowly(func(_ http.ResponseWriter, r received) { rounds[r.body] = time.Since(began) / slowResponse })).driver(Options{})
+		_, err := d.Send(t.Context(), b)
+		must(t, err)
+		if !maps.Equal(rounds, map[string]time.Duration{"t v=0 0\nt v=2 0\n": 1, "u v=1 0\nu v=3 0\n": 1, "u v=4 0\n": 2}) {
+			t.Errorf("the rounds are %v", rounds)
 		}
 	})
 }

@@ -17,6 +17,7 @@ type request struct {
 	call     call
 	members  []member
 	parts    []*httpapi.Part // one for each member, or nil if it cannot be joined
+	series   map[series]bool // of the parts
 	covered  int             // messages that it was made from, the remembered ones among them too
 	size     int             // that it counts against the sizeLimit
 	ticketed bool            // it moves a cursor

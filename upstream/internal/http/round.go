@@ -3,7 +3,6 @@ package http
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -55,16 +54,19 @@ func (r *round) unordered() bool {
 
 // add joins next to the last request of its series, or gives it a connection. It returns false if next must wait.
 func (r *round) add(next *request) bool {
-	independent := next.parts != nil || len(r.requests) == 0
-	for _, earlier := range slices.Backward(r.requests) {
-		if earlier.sameSeries(next) {
-			if earlier.join(next) {
-				return true
-			}
-			independent = false
-			break
+	var related []*request
+	for _, earlier := range r.requests {
+		if earlier.sharesSeries(next) {
+			related = append(related, earlier)
 		}
 	}
+	if len(related) > 1 && !r.unordered() {
+		return false
+	}
+	if len(related) > 0 && related[len(related)-1].join(next) {
+		return true
+	}
+	independent := next.parts != nil && len(related) == 0 || len(r.requests) == 0
 	if !independent && !r.unordered() || len(r.requests) >= r.d.width.get() {
 		return false
 	}
