@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,13 +22,14 @@ import (
 
 // A webhook records the bodies that it has accepted by their path, which is the name of an edge.
 type webhook struct {
-	url string
+	url     string
+	limited atomic.Int32 // requests
 
 	mu     sync.Mutex
 	bodies map[string][]string
 }
 
-// startWebhook starts a server that takes 200 ms for a request. It takes 8 s for the edge "slow", and fails for "refused".
+// startWebhook starts a server that takes 200 ms for a request. It takes 8 s for the edge "slow", and fails for "refused" and "limited".
 func startWebhook(t *testing.T) *webhook {
 	listener := sure(network.Listen("127.0.0.1:0"))
 	h := &webhook{url: "http://" + listener.Addr().String(), bodies: map[string][]string{}}
@@ -43,6 +45,11 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch edge {
 	case "refused":
 		w.WriteHeader(http.StatusInternalServerError)
+		return
+	case "limited":
+		h.limited.Add(1)
+		w.Header().Set("Retry-After", "8")
+		w.WriteHeader(http.StatusTooManyRequests)
 		return
 	case "slow":
 		time.Sleep(8 * time.Second)
@@ -103,6 +110,7 @@ func TestEdgesDoNotWaitForEachOther(t *testing.T) {
 		large := strings.Repeat(" ", 20<<10) // more than a new window
 		send("backlog", numbered("old", 500)...)
 		send("refused", "a", "b")
+		send("limited", "a", "b")
 		time.Sleep(5 * time.Second)
 		send("slow", large, large, large)
 		bodies := numbered("live", 4)
@@ -115,6 +123,9 @@ func TestEdgesDoNotWaitForEachOther(t *testing.T) {
 				server.want(t, edge, bodies[:i+1])
 			}
 			time.Sleep(3 * time.Second)
+		}
+		if n := server.limited.Load(); n != 3 {
+			t.Errorf("the edge with a quota has made %d requests in 18 s", n)
 		}
 	})
 }

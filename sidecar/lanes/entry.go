@@ -39,7 +39,8 @@ type entry struct {
 	serial               bool        // the sender has waited for the result of its last batch, so its batches do not overlap
 	fallback             bool        // a failover upstream serves the client meanwhile
 
-	window *forward.Window // nil unless it has been independent
+	window     *forward.Window // nil unless it has been independent
+	quietUntil time.Time       // as the upstream has asked it, if it is independent
 }
 
 // A demand says what a client has to send.
@@ -115,7 +116,7 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 	defer s.mu.Unlock()
 	defer s.changed.Notify()
 	e.fallback = fallback
-	rest = max(s.cut.pause(e.largeBytes), e.restUntil.Sub(now))
+	rest = max(s.cut.pause(e.largeBytes), e.restUntil.Sub(now), e.quietUntil.Sub(now))
 	if e.retry != nil && s.outage == nil {
 		rest = max(rest, s.retryAtLocked(e.retry, e).Sub(now))
 	}

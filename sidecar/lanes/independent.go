@@ -8,7 +8,7 @@ import (
 
 // A queue with the relayed requests of another edge has a window of its own, as that edge's shippers would have a
 // connection of their own. The scheduler's window would take one edge's slow request for a full link, and make the
-// other edges wait for it. Rate, budget and the limits of a fairQueue still apply.
+// other edges wait for it. A pause that the server asks for is its own too. Rate, budget and the limits of a fairQueue still apply.
 
 // independent reports whether the entry replays the requests of another edge.
 func (e *entry) independent() bool {

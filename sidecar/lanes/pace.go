@@ -51,11 +51,15 @@ func (p *pace) allow(now time.Time, size int64) (int64, time.Duration) {
 	return min(size, int64(p.batch*growth)+1), wait
 }
 
+// endOfPause adds jitter, which keeps sidecars that got the same hint from returning together.
+func (s *scheduler) endOfPause(pause time.Duration) time.Time {
+	return time.Now().Add(min(pause, maxRetryAfter) + min(s.settings.Load().Backoff.Delay(0), pause/4))
+}
+
 // slowLocked sets the pace after the upstream has asked for a pause. accepted is the part of p.bytes that it took.
 func (s *scheduler) slowLocked(t *transmission, accepted int64, pause time.Duration) {
 	old, now := &s.pace, time.Now()
-	// The jitter keeps sidecars that got the same hint from returning together.
-	s.quietUntil = later(s.quietUntil, now.Add(min(pause, maxRetryAfter)+min(s.settings.Load().Backoff.Delay(0), pause/4)))
+	s.quietUntil = later(s.quietUntil, s.endOfPause(pause))
 	// A single request for a pause says nothing about the rate.
 	rate, batch := max(float64(s.window.Bytes())*t.compression, firstPace), float64(s.settings.Load().Limit.Bytes)
 	switch {
@@ -92,7 +96,9 @@ func (s *scheduler) paceLocked(t *transmission, r forward.Result) {
 	if t.sender.Throttled != nil && t.sender.Throttled().After(t.since) {
 		pause = forward.BusyPause
 	}
-	if pause > 0 && t.ctx.Err() == nil && t.reroutes == s.reroutes {
+	if pause > 0 && t.window != nil { // the quota may be that of one edge; see independent.go
+		t.entry.quietUntil = s.endOfPause(pause)
+	} else if pause > 0 && t.ctx.Err() == nil && t.reroutes == s.reroutes {
 		s.slowLocked(t, accepted, pause)
 		if r.Blocked != nil { // a message that fails however long it waits says nothing about the rate
 			s.pace = pace{}

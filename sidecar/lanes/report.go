@@ -80,6 +80,8 @@ func (e *entry) condition(backlog bool) condition {
 		return e.retry.condition(stallAfter)
 	case s.outage == nil && e.pauses.spans(stallAfter):
 		return e.pauses.condition(stallAfter)
+	case c.state == Online && e.pauses != nil && time.Now().Before(e.quietUntil):
+		return condition{Throttled, e.pauses.since, whyPaused}
 	case c.state == Online && !e.waitingSince.IsZero() && time.Since(later(e.waitingSince, s.onlineSince)) >= stallAfter:
 		return condition{Throttled, e.waitingSince, whyOthersFirst}
 	}

@@ -200,6 +200,9 @@ func (s *scheduler) apply(u Upstream) {
 			old.retire()
 		}
 		s.quietUntil, s.pace, s.cut = time.Time{}, pace{}, nil
+		for e := range s.resting {
+			e.quietUntil = time.Time{}
+		}
 		s.retryNowLocked()
 	}
 	s.setProfileLocked(profile)
