@@ -434,7 +434,7 @@ type Upstream struct {
 	MQTTVersion string `koanf:"mqtt_version" kind:"mqtt" default:"auto" oneof:"auto,5,3.1.1"`
 
 	// `single` sends each body in its own request, `raw` batches bodies as they are, one to a line, and `lines` wraps each
-	// in a JSON object with its properties. Relayed requests are replayed one by one in any format.
+	// in a JSON object with its properties. Relayed requests are replayed as requests in any format.
 	Format string `koanf:"format" kind:"http" default:"single" oneof:"single,raw,lines"`
 	// Headers of every request.
 	Headers []Header `koanf:"headers" kind:"http"`

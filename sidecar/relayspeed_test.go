@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -140,4 +141,23 @@ func TestUnorderedRequestsUseSeveralConnectionsAndLiveOnesGoFirst(t *testing.T) 
 			}
 		})
 	}
+}
+
+//test:long
+func TestStatusNamesTheBatchSizeThatLimitsABacklog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		i := start(t, t.TempDir(), httpUpstream(startWebhook(t).url), func(s *setup) {
+			u := s.Upstreams["up"]
+			u.Limit.Bytes = 4 << 10
+			s.Upstreams["up"] = u
+		})
+		for range 1200 {
+			i.post("/v1/topics/t/relay/write?db=a", "text/plain", strings.Repeat("t v=1 1\n", 400))
+			time.Sleep(100 * time.Millisecond)
+		}
+		text := fmt.Sprintf("%#v", i.sidecar.Status().Health)
+		if !strings.Contains(text, "Raise the upstream's batch.bytes") {
+			t.Errorf("the problems are %s", text)
+		}
+	})
 }

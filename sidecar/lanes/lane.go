@@ -30,9 +30,10 @@ type lane struct {
 	rateAt time.Time
 
 	// For trends. Guarded by mu.
-	settled    int64     // messages, also those that counts leaves out
-	fullAt     time.Time // see noteFullBatch
-	oneAtATime bool      // that batch was all that one HTTP request could carry
+	settled  int64      // messages, also those that counts leaves out
+	fullAt   time.Time  // see noteFullBatch
+	fullBy   bottleneck // what has limited that batch, if that is known
+	parkedAt time.Time  // of the last dead letter
 }
 
 type laneKey struct{ upstream, topic string }
@@ -59,6 +60,9 @@ func (l *lane) count(s *scheduler, c Counts, settled int64) {
 	defer l.mu.Unlock()
 	l.counts.add(c)
 	l.settled += settled
+	if c.Parked > 0 {
+		l.parkedAt = time.Now()
+	}
 	l.rate, l.rateAt = l.rateLocked()+float64(settled)/rateTime.Seconds(), time.Now()
 }
 

@@ -33,6 +33,7 @@ type trend struct {
 	forwarders []*forwarder
 	samples    []sample // the oldest first
 	backlog    int64
+	caughtUpAt time.Time // of the last sample by which the whole backlog of the one before had left
 	limit      bottleneck
 }
 
@@ -61,6 +62,9 @@ func (t *trend) neverGains(period int) bool {
 
 // growing reports whether the backlog does not shrink, and is more than a lane that keeps up has lingering or in flight.
 func (t *trend) growing(linger time.Duration) bool {
+	if time.Since(t.caughtUpAt) < longPeriod*trendInterval {
+		return false
+	}
 	in, _ := t.rates(longPeriod, 0)
 	return float64(t.backlog) > in*(linger+trendInterval).Seconds() && (t.neverGains(shortPeriod) || t.neverGains(longPeriod))
 }
@@ -95,9 +99,12 @@ func (s *Set) sampleTrends(old map[*lane]*trend) map[*lane]*trend {
 		if limit == (bottleneck{}) {
 			continue
 		}
-		t := cmp.Or(old[l], &trend{lane: l})
+		t, now := cmp.Or(old[l], &trend{lane: l}), l.sample(forwarders)
+		if n := len(t.samples); n > 0 && now.out-t.samples[n-1].out >= t.backlog {
+			t.caughtUpAt = now.at
+		}
 		t.forwarders, t.limit, t.backlog = forwarders, limit, backlog
-		t.samples = append(t.samples[max(len(t.samples)-trendPeriods*longPeriod, 0):], l.sample(forwarders))
+		t.samples = append(t.samples[max(len(t.samples)-trendPeriods*longPeriod, 0):], now)
 		trends[l] = t
 	}
 	return trends
@@ -160,7 +167,7 @@ func growingBacklogs(upstream string, trends map[*lane]*trend, linger time.Durat
 			growing = append(growing, t)
 		}
 	}
-	growing = slices.DeleteFunc(growing, func(t *trend) bool { return gain > 0 && t.limit != byRoundTrips })
+	growing = slices.DeleteFunc(growing, func(t *trend) bool { return gain > 0 && !t.limit.ofQueue() })
 	slices.SortFunc(growing, func(a, b *trend) int {
 		return cmp.Or(cmp.Compare(b.backlog, a.backlog), cmp.Compare(a.lane.topic, b.lane.topic))
 	})

@@ -94,3 +94,29 @@ func TestBacklogThatWillCatchUpIsNoProblem(t *testing.T) {
 		})
 	}
 }
+
+//test:long
+func TestBacklogThatLeavesBetweenSamplesIsNoProblem(t *testing.T) {
+	for phase := range 5 {
+		simulate(t, func(t *testing.T, s *site) {
+			s.core.bandwidth = 10 * bodyBytes
+			s.start()
+			pass(time.Second/2 + time.Duration(phase)*trendInterval/5)
+			want(t, "problem", s.produceUntilGrowing(260, 30*time.Second, 4*time.Minute), "")
+		})
+	}
+}
+
+//test:long
+func TestFrequentRefusalsAreNamedAsTheLimit(t *testing.T) {
+	withWebhook(t, streams.Policy{}, func(t *testing.T, s *site, _ *refuser) {
+		for second := 0; second < 200 && s.growingText() == ""; second++ {
+			s.put("t", "good", 3)
+			s.put("t", "bad", 1)
+			pass(time.Second)
+		}
+		if !strings.Contains(s.growingText(), byRefusals.cause) {
+			t.Errorf("the problem is %q", s.growingText())
+		}
+	})
+}

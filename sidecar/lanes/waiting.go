@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
@@ -150,6 +151,9 @@ func withWaiting(found health.List, u *UpstreamStatus) health.List {
 		}
 		if found[i].Command == "" {
 			found[i].Fix += " Only if the server will never accept the message at " + m.Location() + ", make it a dead letter."
+			if u.Waiting.Count > 1 && !strings.Contains(found[i].Cause, m.Reason) {
+				found[i].Fix += " Its own error is: " + m.Reason
+			}
 			found[i].Command = m.Command
 		}
 	}
