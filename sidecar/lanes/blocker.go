@@ -27,6 +27,7 @@ type blocker struct {
 	track     int
 	offset    int64
 
+	via     *scheduler // of its last attempt
 	reason  string
 	since   time.Time // of its first failure
 	sentAt  time.Time // of its last request
@@ -63,9 +64,9 @@ func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset i
 	before := cmp.Or(f.blockers[t.track], &blocker{since: time.Now()})
 	b := &blocker{
 		forwarder: f, cursor: f.cursor, track: t.track, offset: offset,
-		since: before.since, sentAt: before.sentAt, refused: r.Blocked != nil,
+		via: t.entry.scheduler, since: before.since, sentAt: before.sentAt, refused: r.Blocked != nil,
 	}
-	b.paused = forward.RetryAfter(r.Err) > 0 || before.paused && errors.Is(r.Err, forward.ErrRestart)
+	b.paused = forward.RetryAfter(r.Err) > 0 || before.paused && before.via == b.via && errors.Is(r.Err, forward.ErrRestart)
 	if !t.looksAhead {
 		b.sentAt = later(b.sentAt, t.sentAt)
 	}

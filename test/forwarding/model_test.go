@@ -58,6 +58,8 @@ var regressionSeeds = map[string][]int{
 	"http-input":       {11, 1007, 88507, 88572},
 	"refusing-mqtt311": {85035, 91060},
 	"refusing-webhook": {84007, 88044},
+
+	"refusing-webhook-lines": {97035},
 }
 
 func seedsOf(k kind) (list []int) {
