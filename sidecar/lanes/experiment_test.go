@@ -372,3 +372,14 @@ func TestOutageAfterAVerdictAtAFlakyServerBlamesNoOvertakenMessage(t *testing.T)
 		r.require(s, time.Minute, 21, 1)
 	})
 }
+
+func TestOutageJustAfterAVerdictBlamesNoOvertakenMessage(t *testing.T) {
+	withWebhook(t, streams.Policy{}, func(_ *testing.T, s *site, r *refuser) {
+		r.refuse(func(body []byte) bool { return firstOffset(body) || len(r.stored) >= 2 })
+		s.accept("t", "goodA", 2)
+		s.put("t", "goodB", 20)
+		r.require(s, 5*time.Minute, 2, 1)
+		r.refuse(nil)
+		r.require(s, time.Minute, 21, 1)
+	})
+}

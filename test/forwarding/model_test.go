@@ -59,7 +59,7 @@ var regressionSeeds = map[string][]int{
 	"refusing-mqtt311": {85035, 91060},
 	"refusing-webhook": {84007, 88044},
 
-	"refusing-webhook-lines": {97035},
+	"refusing-webhook-lines": {97035, 98033},
 }
 
 func seedsOf(k kind) (list []int) {

@@ -21,6 +21,8 @@ type experiment struct {
 	since    time.Time
 	failedAt time.Time
 	failedIn attempt // the newest that had started by then
+	// witnessAfter is failedIn, or the one before while it has nothing to try, because its only witness may have overlapped the last failure.
+	witnessAfter attempt
 
 	phase        phase
 	witnessedAt  time.Time // start of the repeats
@@ -51,7 +53,7 @@ func (t *Transfer) noteWitness() {
 	}
 	x := s.experiment
 	competes := x.refusal.busy() && t.core.throttledWithin(evidenceAge+2*RetryAfter(x.refusal))
-	t.witnessed = s.cover.by > x.failedIn || !competes && t.evidence().delivered().last > x.failedIn
+	t.witnessed = s.cover.by > x.failedIn || !competes && t.evidence().delivered().last > x.witnessAfter
 	t.Probe = t.Probe || x.due && !t.MayProbe && !t.Continues
 }
 
@@ -72,7 +74,7 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 	}
 	t.noteCode(e.Code)
 	previous := x.failedAt
-	x.refusal, x.failedAt, x.failedIn, x.due = e, time.Now(), attempt(t.core.ledger.attempts.Load()), false
+	x.noteFailure(e, attempt(t.core.ledger.attempts.Load()), t.witnessed)
 	t.core.refusingSince.CompareAndSwap(nil, new(x.failedAt))
 	if e.busy() && t.ordinaryQuota(x) {
 		if s.failed[at].code == e.Code {
@@ -97,6 +99,15 @@ func (t *Transfer) judgeSuspect(e *SuspectError) error {
 	return t.repeat(x, f)
 }
 
+// noteFailure records a refusal of the message. newest is the last attempt that any source has started.
+func (x *experiment) noteFailure(e *SuspectError, newest attempt, witnessed bool) {
+	x.witnessAfter = newest
+	if x.phase == seeking && x.exhausted && !witnessed && x.refusal.Code == e.Code {
+		x.witnessAfter = x.failedIn
+	}
+	x.refusal, x.failedAt, x.failedIn, x.due = e, time.Now(), newest, false
+}
+
 // weighWitness moves the experiment on if a message has got through since the previous failure.
 func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 	s := t.State.search
@@ -114,7 +125,8 @@ func (t *Transfer) weighWitness(x *experiment, f failure, previous time.Time) {
 		return
 	}
 	covered := x.offset < s.cover.to && time.Since(s.cover.at) < firstWitnessAge
-	inRun := s.rejected >= minRun || s.rejected > 0 && time.Since(s.cover.at) < burstTime
+	// A near witness may have been chosen for its key, and then says nothing about the messages before it.
+	inRun := s.rejected >= minRun || s.rejected > 0 && time.Since(s.cover.at) < burstTime && s.storedTo-x.offset > shortRun
 	trusted := t.evidence().history(f.code).repeats == 0 // at a flaky server, that a message was overtaken says nothing about it
 	x.direct = x.direct || t.witnessed || trusted && s.cover.includes(x.offset) && (inRun || s.cover.by >= f.first)
 	if x.phase == seeking && (t.witnessed || covered || t.hasDeadLetters()) {
