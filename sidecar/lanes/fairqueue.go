@@ -105,6 +105,16 @@ func (q *fairQueue) next(slack int64) *flow {
 	return ready
 }
 
+// forfeit ends the precedence of f over the waiting flows of its priority. The repeats of a refused message take
+// much time and few bytes, so they would use it for minutes.
+func (q *fairQueue) forfeit(f *flow) {
+	for _, other := range q.flows {
+		if other.priority == f.priority && other.waiting.Len() > 0 {
+			f.served = max(f.served, other.served)
+		}
+	}
+}
+
 // bytesInFlight adds up the flows that have at least the given priority.
 func (q *fairQueue) bytesInFlight(priority int) (bytes, preparing int64) {
 	for _, f := range q.flows {

@@ -318,8 +318,9 @@ func (t *transmission) complete(r forward.Result) {
 			remedies = s.failedLocked(t, r.Err, r.Blocked)
 			s.cut.failed(t)
 		}
-		if r.Blocked != nil { // the server has closed the connection, and not the link
-			s.cut = slices.DeleteFunc(s.cut, t.carries)
+		if r.Blocked != nil {
+			s.cut = slices.DeleteFunc(s.cut, t.carries) // the server has closed the connection, and not the link
+			t.queue.forfeit(t.flow)
 		}
 		t.since, t.extension = time.Now(), 0
 		t.leaveWindowLocked()

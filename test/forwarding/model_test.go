@@ -56,7 +56,7 @@ var regressionSeeds = map[string][]int{
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
 	"http-input":       {11, 1007, 88507, 88572},
-	"refusing-mqtt311": {85035, 91060},
+	"refusing-mqtt311": {85035, 91060, 99017},
 	"refusing-webhook": {84007, 88044},
 
 	"refusing-webhook-lines": {97035, 98033},
