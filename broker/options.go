@@ -37,7 +37,7 @@ type Options struct {
 	// by its first message, whatever the client or the template says.
 	AutoQueues func(topic string) int
 	// OriginQueue (may be nil) returns the queue for the relayed HTTP requests of an edge, whatever queue their
-	// sender has selected. Without ok they stay there. An error rejects the send for now. It needs UpstreamDelays.
+	// sender has selected. Without ok they stay there. After an error the sender must retry. It needs UpstreamDelays.
 	OriginQueue func(topic string, edge []byte) (id int32, ok bool, err error)
 	// ForwardDelayed stores delayed messages like others, for an upstream that delays them.
 	// What local groups try again waits here all the same.

@@ -160,11 +160,8 @@ func (r *results) add(byAction map[string]result) {
 
 // confirmBulk decodes the whole request, which may be large, only if the response is not a plain success.
 func confirmBulk(r *Request, resp *Response) Report {
-	s, actions := readSummary(resp.Body, resp.Progress), 0
-	for range r.actionLines() {
-		actions++
-	}
-	if string(s.errors) == "false" && s.results.failed == 0 && (len(s.results.items) == actions || s.results.items == nil || s.incomplete) {
+	s := readSummary(resp.Body, resp.Progress)
+	if string(s.errors) == "false" && s.results.failed == 0 && (s.results.items == nil || s.incomplete || len(s.results.items) == r.countActions()) {
 		return Report{Outcome: Confirmed}
 	}
 	return matchResults(SplitActions(r.PlainBody()), s)
@@ -247,6 +244,13 @@ func writeItems(w io.Writer, r *Request) {
 			return
 		}
 	}
+}
+
+func (r *Request) countActions() (n int) {
+	for range r.actionLines() {
+		n++
+	}
+	return n
 }
 
 // actionLines yields the name and the first 4 KiB of each action's line, up to the first that cannot be read.

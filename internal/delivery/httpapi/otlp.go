@@ -28,7 +28,7 @@ func acknowledgeOTLP(r *Request) Acknowledgement {
 	if isProtobuf(r.Header) {
 		return Acknowledgement{Status: http.StatusOK, ContentType: "application/x-protobuf"}
 	}
-	return Acknowledgement{Status: http.StatusOK, ContentType: "application/json", Body: "{}\n"}
+	return successInJSON("{}\n")
 }
 
 // exportPart refuses profiles with a dictionary, which their records refer to.

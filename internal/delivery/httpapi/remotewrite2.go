@@ -71,9 +71,9 @@ func countSamples(body []byte) uint64 {
 type seriesCounts struct{ samples, histograms, exemplars uint64 }
 
 func countSeries(body []byte) (c seriesCounts, wellFormed bool) {
-	const seriesField, sampleField, histogramField, exemplarField = 5, 2, 3, 4
+	const sampleField, histogramField, exemplarField = 2, 3, 4
 	wellFormed = eachField(body, func(series field) {
-		if series.number != seriesField {
+		if series.number != series2Field {
 			return
 		}
 		eachField(series.bytes, func(f field) {

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -42,7 +43,8 @@ func (r *request) allowJoining(m *message.Message) {
 	for _, name := range part.Series {
 		r.series[series{edge, name}] = true
 	}
-	r.parts, r.size, r.members[0].actions = []*httpapi.Part{part}, part.Size, part.Actions
+	r.parts, r.size = []*httpapi.Part{part}, part.Size
+	r.members[0].actions, r.members[0].fingerprint = part.Actions, cargo.Fingerprint(m)
 }
 
 func (r *request) joined() bool { return len(r.parts) > 1 }

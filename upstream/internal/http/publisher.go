@@ -106,7 +106,7 @@ func (p *publisher) newRequest(ms []message.Message, slots []forward.Slot) (_ *r
 	r.key = idempotencyKey(source, ms, &r.call)
 	for i := range ms {
 		if !slots[i].Remembered {
-			r.members = append(r.members, member{slot: &slots[i], fingerprint: cargo.Fingerprint(&ms[i]), key: r.key, actions: 1})
+			r.members = append(r.members, member{slot: &slots[i], key: r.key, actions: 1})
 		}
 	}
 	if r.resume() {

@@ -34,7 +34,7 @@ type request struct {
 // A member is a message in the body of a request.
 type member struct {
 	slot        *forward.Slot
-	fingerprint int64
+	fingerprint int64      // if it can be joined
 	key         string     // of the request that it had before resume and join
 	rest        *remainder // that is sent in place of the whole message, or nil
 	actions     int        // of a bulk API, if the request has several members

@@ -18,12 +18,12 @@ type round struct {
 	*publisher
 	slots    []forward.Slot
 	requests []*request // in the order of their first messages
-	bytes    int
 }
 
 // fill takes as many of the first messages as one round trip can carry.
 func (r *round) fill(ms []message.Message, slots []forward.Slot) error {
-	for n := 0; n < len(ms) && r.bytes < maxRoundBytes; {
+	bytes := 0
+	for n := 0; n < len(ms) && bytes < maxRoundBytes; {
 		if slots[n].Remembered {
 			n++
 			continue
@@ -36,7 +36,7 @@ func (r *round) fill(ms []message.Message, slots []forward.Slot) error {
 			break
 		}
 		n += next.covered
-		r.slots, r.bytes = slots[:n], r.bytes+len(next.call.body)
+		r.slots, bytes = slots[:n], bytes+len(next.call.body)
 		if next.parts == nil && !r.unordered() {
 			break
 		}
