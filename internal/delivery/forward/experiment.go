@@ -212,6 +212,9 @@ func (t *Transfer) hasSecondWitness(x *experiment, h codeHistory) bool {
 // nextRepeat reports whether the message must fail more often, and after what pause.
 func (t *Transfer) nextRepeat(x *experiment, f failure, h codeHistory) (pause time.Duration, more bool) {
 	std, rejected := x.refusal.standard(), t.State.search.rejected
+	if t.hasDeadLetters() {
+		h.repeats = deadLetterRepeats(h, rejected)
+	}
 	switch {
 	case rejected >= minRun && h.precedent() && h.blames >= minRun, rejected > 0 && t.hasDeadLetters():
 		return 0, f.count < std.inRun+h.repeats

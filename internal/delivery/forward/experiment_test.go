@@ -12,6 +12,7 @@ import (
 // A gate is a driver without probes that refuses all messages unless it is open. It takes one batch at a time.
 type gate struct {
 	open  bool
+	vague bool // its refusals are not definite
 	slots []Slot
 }
 
@@ -31,7 +32,7 @@ func (g *gate) Prepare(_ []message.Message, slots []Slot) (Request, error) {
 func (g *gate) Send() (int, error) {
 	if !g.open {
 		Mark(g.slots, Refused)
-		return len(g.slots), &SuspectError{Err: errRefused, Definite: true}
+		return len(g.slots), &SuspectError{Err: errRefused, Definite: !g.vague}
 	}
 	Mark(g.slots, Stored)
 	return len(g.slots), nil
@@ -56,6 +57,35 @@ func TestWithoutProbesOneWitnessBlamesNothing(t *testing.T) {
 			if rejected != (witnesses == 2) {
 				t.Errorf("rejected after %d witnesses: %t", witnesses, rejected)
 			}
+		}
+	})
+}
+
+// The outage ends with a message that has failed and then passes, so its code is distrusted.
+func TestOutageDoesNotProlongTheReplayOfADeadLetter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := &gate{vague: true}
+		core := New(g, nil)
+		core.UseSettings("gate")
+		send := func(track int) error {
+			time.Sleep(time.Second)
+			return core.Start(t.Context(), Batch{Source: Source{Track: track}, Messages: make([]message.Message, 1)}).Wait().Err
+		}
+		for range 20 {
+			_ = send(0)
+		}
+		g.open = true
+		if err := send(0); err != nil {
+			t.Fatal(err)
+		}
+		g.open = false
+		const replayTrack = 2
+		attempts := 1
+		for Rejection(send(replayTrack)) == nil && attempts < 100 {
+			attempts++
+		}
+		if want := 1 + int(vagueStandard.patience.Seconds()); attempts != want {
+			t.Errorf("the dead letter is refused again after %d attempts, want %d", attempts, want)
 		}
 	})
 }

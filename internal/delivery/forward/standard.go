@@ -52,6 +52,16 @@ func (s standard) afterPrecedent(h codeHistory, took time.Duration) int {
 	return s.scattered + h.repeats
 }
 
+// deadLetterRepeats returns what a distrusted code adds to the failures of a replayed dead letter, after so many were rejected
+// in a row: it only takes back the shortcut of a run. A wrong verdict leaves the letter where it was, while each repeat
+// may pause the whole upstream and holds up the other letters.
+func deadLetterRepeats(h codeHistory, rejected int) int {
+	if rejected == 0 {
+		return 0
+	}
+	return min(h.repeats, minRepeats)
+}
+
 func (e *SuspectError) standard() standard {
 	switch {
 	case e.busy():
