@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -24,6 +25,9 @@ func (s *Spool) AppendPart(b *Batch, from, to int) error {
 	s.retention.BeforeAppend()
 	return s.log.AppendPart(&b.b, from, to)
 }
+
+// Clock returns the clock of the spool and of the parts that are built on it.
+func (s *Spool) Clock() *clock.Clock { return s.dir.Clock }
 
 // Activity paces the housekeeping of the parts that are built on the spool. Appends and moves of cursors count as work.
 func (s *Spool) Activity() *wake.Activity { return &s.dir.Activity }

@@ -43,7 +43,7 @@ func (s *Spool) lockDir() (err error) {
 	if err := apachestore.Check(s.o.FS, s.o.Dir); err != nil {
 		return err
 	}
-	if s.dir, err = storedir.Open(s.o.FS, s.o.Dir, s.o.Now, s.o.Logger); err == nil {
+	if s.dir, err = storedir.Open(s.o.FS, s.o.Dir, s.o.Clock, s.o.Logger); err == nil {
 		s.parts, s.dir.HasPeers = append(s.parts, s.dir), s.o.Peers != nil
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
@@ -121,6 +122,8 @@ type Options struct {
 	FS segment.FS
 	// Now is the wall clock, for store times; nil means time.Now.
 	Now func() time.Time
+	// Clock is what the node knows about its wall clock; nil means one on Now that nothing confirms.
+	Clock *clock.Clock
 	// Logger gets one line per event; nil discards them.
 	Logger *slog.Logger
 }
@@ -155,8 +158,11 @@ func (o *Options) setDefaults() error {
 	if o.FS == nil {
 		o.FS = segment.OS()
 	}
+	if o.Clock == nil {
+		o.Clock = clock.New(clock.Options{Wall: o.Now})
+	}
 	if o.Now == nil {
-		o.Now = time.Now
+		o.Now = o.Clock.Now
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

@@ -27,6 +27,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
@@ -70,6 +71,7 @@ type Node struct {
 	logLevel slog.LevelVar
 	agent    *agent.Agent
 	identity *agent.Identity
+	clock    *clock.Clock
 
 	budget      resources.Budgets
 	auth        *auth
@@ -120,6 +122,7 @@ func load(o Options) (*Node, error) {
 		return nil, ConfigError{err}
 	}
 	n := &Node{options: o, reloader: reloader, stores: map[string]*spool.Spool{}, electionGrace: electionGrace, monitor: monitor.New()}
+	n.clock = clock.New(clock.Options{Kernel: clock.Kernel})
 	sidecarDir := StoreDir(reloader.Config(), configs.RoleSidecar) // neither an overlay nor a reload changes it
 	if n.agent, err = agent.New(agentProcess{n}, sidecarDir, o.FS); err != nil {
 		return nil, ConfigError{err}

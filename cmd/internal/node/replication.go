@@ -77,7 +77,7 @@ func (r *replication) open(c *configs.Config, store spool.Options, role replicat
 	if name == configs.RoleBroker {
 		cluster, client = c.Broker.Cluster, cmp.Or(c.Broker.Advertise, n.Addr(Broker))
 	}
-	store.Logger, store.FS = n.log.With("store", name), n.options.FS
+	store.Logger, store.FS, store.Clock = n.log.With("store", name), n.options.FS, n.clock
 	o := replica.Options{
 		Settings: replicaSettings(c), Group: section.Group, ID: section.ID, Listen: section.Listen, Advertise: section.Advertise,
 		Secrets: secrets, Async: section.Ack == configs.AckAsync, MaxLag: time.Duration(section.MaxLag), Match: matchedSettings(c, name),

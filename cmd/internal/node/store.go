@@ -52,7 +52,7 @@ func (n *Node) store(c *configs.Config, role string) (*spool.Spool, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Logger, o.FS = n.log.With("store", role), n.options.FS
+	o.Logger, o.FS, o.Clock = n.log.With("store", role), n.options.FS, n.clock
 	fsys := cmp.Or(o.FS, segment.OS())
 	if err := replica.Recover(fsys, o.Dir); err != nil { // the store may have been a replica
 		return nil, err

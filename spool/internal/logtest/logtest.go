@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
@@ -33,7 +34,7 @@ func Open(t testing.TB, fsys segment.FS, root string, o commitlog.Options) *Stor
 	o.StoreHost = netip.MustParseAddrPort("127.0.0.1:10911")
 	var s Store
 	var err error
-	s.Dir, err = storedir.Open(fsys, root, time.Now, slog.New(slog.DiscardHandler))
+	s.Dir, err = storedir.Open(fsys, root, clock.New(clock.Options{}), slog.New(slog.DiscardHandler))
 	Must(t, err)
 	s.Checkpoint, s.State, err = checkpoint.Open(s.Dir.FS, s.Dir.Path(checkpoint.FileName))
 	Must(t, err)

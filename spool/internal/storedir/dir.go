@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/held"
@@ -24,6 +25,7 @@ type Dir struct {
 	FS     segment.FS
 	Root   string
 	Now    func() time.Time // wall clock
+	Clock  *clock.Clock
 	Logger *slog.Logger
 	State  *state.Store
 	// SpaceCheck asks retention for a pass. Parts notify it when space is short or may have become free.
@@ -46,9 +48,9 @@ type Dir struct {
 }
 
 // Open creates root if necessary, locks it and checks its format version.
-func Open(fsys segment.FS, root string, now func() time.Time, logger *slog.Logger) (*Dir, error) {
+func Open(fsys segment.FS, root string, c *clock.Clock, logger *slog.Logger) (*Dir, error) {
 	counted := &countedFS{FS: fsys}
-	d := &Dir{FS: counted, Root: root, Now: now, Logger: logger, SpaceCheck: wake.NewSignal(), RepairDue: wake.NewSignal(), counted: counted}
+	d := &Dir{FS: counted, Root: root, Now: c.Now, Clock: c, Logger: logger, SpaceCheck: wake.NewSignal(), RepairDue: wake.NewSignal(), counted: counted}
 	if err := d.FS.MkdirAll(root); err != nil {
 		return nil, err
 	}

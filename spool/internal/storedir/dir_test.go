@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 )
 
@@ -21,7 +22,7 @@ func must(t *testing.T, err error) {
 
 func open(t *testing.T, root string) *Dir {
 	t.Helper()
-	d, err := Open(testfs.New(), root, func() time.Time { return time.UnixMilli(7) }, slog.New(slog.DiscardHandler))
+	d, err := Open(testfs.New(), root, clock.New(clock.Options{Wall: func() time.Time { return time.UnixMilli(7) }}), slog.New(slog.DiscardHandler))
 	must(t, err)
 	must(t, d.LoadLosses())
 	return d

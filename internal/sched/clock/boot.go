@@ -1,0 +1,58 @@
+package clock
+
+import (
+	"crypto/rand"
+	"sync/atomic"
+	"time"
+)
+
+// A bootClock extends the monotonic clock of this process to that of the boot.
+type bootClock struct {
+	id        string
+	started   time.Time
+	origin    time.Duration // the reading at started
+	suspended atomic.Int64  // ns, which the monotonic clock leaves out
+}
+
+var boot = newBootClock()
+
+func newBootClock() *bootClock {
+	id, origin, ok := readBoot()
+	if !ok {
+		id = rand.Text()[:12]
+	}
+	b := &bootClock{id: id, started: time.Now(), origin: origin}
+	b.noteSuspension()
+	return b
+}
+
+// noteSuspension follows a jump of the wall clock, which is no step if the host has slept for that long.
+func (b *bootClock) noteSuspension() {
+	if total := readSuspended(); total-time.Duration(b.suspended.Load()) >= minStep {
+		b.suspended.Store(int64(total))
+	}
+}
+
+// Boot identifies the readings of Uptime that can be compared: on Linux those of this boot, elsewhere those of this process.
+func Boot() string { return boot.id }
+
+// Uptime returns the monotonic clock at t, which comes from time.Now. It stands still while the host is suspended.
+func Uptime(t time.Time) time.Duration {
+	if isVirtual(t) {
+		return t.Sub(virtualStart)
+	}
+	return boot.origin + t.Sub(boot.started)
+}
+
+var (
+	earliestDate = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) // before the first release
+	virtualStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+)
+
+// isVirtual reports whether a result of time.Now is on the time of testing/synctest, which has no monotonic reading.
+func isVirtual(now time.Time) bool { return now == now.Round(0) } //nolint:revive,staticcheck // Equal ignores that reading
+
+// IsSet reports whether t can come from a clock that has been set. One without a battery starts in 1970, 2000 or a similar year.
+func IsSet(t time.Time) bool {
+	return !t.Before(earliestDate) || isVirtual(time.Now()) && !t.Before(virtualStart)
+}

@@ -1,0 +1,87 @@
+package clock
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// referenceLife is how long another clock is followed from one observation. A poor crystal drifts by 10 s in it.
+	referenceLife = 24 * time.Hour
+	kernelName    = "the time service"
+	savedName     = "the last saved time"
+)
+
+// A reference is another clock, as a setting of this host's monotonic clock. So it also judges later steps.
+type reference struct {
+	Setting
+	at time.Duration // of the observation
+}
+
+// A Fault is a reason to take the wall clock for wrong. The zero value is none.
+type Fault struct {
+	Unset bool          // it shows an impossible date
+	Ahead time.Duration // of another clock, or behind it if negative
+	Of    string        // the name of that clock, or empty if none is known
+}
+
+// Fault returns what is wrong with the wall clock.
+func (c *Clock) Fault() Fault {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.readLocked()
+	return c.fault
+}
+
+// Observe records the time that another host has just told, in response to a request that has taken some time.
+// The name is for people, as in "upstream core", and there must be few of them. c may be nil.
+func (c *Clock) Observe(name string, told time.Time, took time.Duration) {
+	if c == nil || took > Tolerance/2 || !IsSet(told) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.readLocked().Uptime
+	c.references[name] = reference{Setting{Zero: told.Add(took/2 - now).UnixMilli()}, now}
+	c.judgeLocked(now)
+}
+
+// Forget drops the observation of a host that this node has no more to do with.
+func (c *Clock) Forget(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.references, name)
+	c.judgeLocked(c.readLocked().Uptime)
+}
+
+func (c *Clock) askKernelLocked(now time.Duration) {
+	if c.o.Kernel == nil {
+		return
+	}
+	if told, synchronized := c.o.Kernel(); synchronized && told.Sub(c.wall.At(now)).Abs() < Tolerance {
+		c.references[kernelName] = reference{c.wall, now}
+	}
+}
+
+// judgeLocked confirms the wall clock if the time service or a majority of all clocks agrees with it. It finds fault with one
+// that is not confirmed and that anything contradicts.
+func (c *Clock) judgeLocked(now time.Duration) {
+	maps.DeleteFunc(c.references, func(_ string, r reference) bool { return now-r.at > referenceLife })
+	agreeing, synchronized, fault := 0, false, Fault{Unset: !IsSet(c.wall.At(now))}
+	if ahead := c.wall.AheadOf(c.saved); ahead <= -Tolerance && IsSet(c.saved.At(now)) {
+		fault.Ahead, fault.Of = ahead, savedName
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.references)) {
+		if ahead := c.wall.AheadOf(c.references[name].Setting); ahead.Abs() >= Tolerance {
+			fault.Ahead, fault.Of = ahead, name
+		} else {
+			agreeing, synchronized = agreeing+1, synchronized || name == kernelName
+		}
+	}
+	c.wall.Confirmed = !fault.Unset && (synchronized || agreeing > 0 && 2*agreeing >= len(c.references))
+	if c.wall.Confirmed {
+		fault, c.saved = Fault{}, Setting{}
+	}
+	c.best, c.fault, c.judgedAt = c.best.Then(c.wall, now), fault, now
+}
