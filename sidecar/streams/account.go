@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -120,7 +121,7 @@ func (a *account) bookLocked() {
 	s.held, s.coming = s.held.plus(held).minus(a.held), s.coming.plus(coming).minus(a.coming)
 	a.held, a.coming = held, coming
 	if s.held.messages == 0 {
-		s.oldest = 0
+		s.oldest = clock.Age{}
 	}
 }
 

@@ -45,7 +45,7 @@ func (t *Table) Effects(s Settings) []Effect {
 		i := match(policies, a.queue.Topic())
 		if t.fateLocked(a, s, &policies[i], sums) {
 			l := loads[i]
-			loads[i] = load{l.plus(a.held), max(l.oldest, t.timeline.age(a.first)), l.changed || !reflect.DeepEqual(a.stream.Policy(), &policies[i])}
+			loads[i] = load{l.plus(a.held), max(l.oldest, t.Age(a.first).Certain), l.changed || !reflect.DeepEqual(a.stream.Policy(), &policies[i])}
 		}
 	}
 	t.mu.Unlock()

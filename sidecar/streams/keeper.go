@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
@@ -72,7 +73,7 @@ func (t *Table) awaitRound(ctx context.Context, due time.Time) {
 // noteTrafficLocked requests a round because messages have entered or left s. It comes at once if a limit depends on it.
 func (t *Table) noteTrafficLocked(s *Stream) {
 	p := s.Policy()
-	short := func(age time.Duration) bool { return age > 0 && age < precision*roundEvery }
+	short := func(age time.Duration) bool { return age > 0 && age < clock.Precision*roundEvery }
 	if !p.fits(s.held) || s.overdueLocked() || short(p.TTL) || short(p.MaxAge) || len(p.RetainFor) > 0 || t.spool.Shortage() > 0 {
 		t.wake.Notify()
 	} else {
@@ -85,7 +86,7 @@ func (t *Table) round() time.Duration {
 	t.work.Lock()
 	defer t.work.Unlock()
 	_, end, _ := t.spool.Extent()
-	t.timeline.mark(end)
+	t.timeline.Mark(end)
 	t.noteDamage()
 	skipsDue := t.noteSkips(saveSkipsEvery)
 	err := t.takeStock()
@@ -94,7 +95,11 @@ func (t *Table) round() time.Duration {
 	for _, s := range t.layout.Load().streams {
 		err = cmp.Or(err, t.expire(s), t.trim(s))
 	}
-	err = cmp.Or(err, t.retireDrained(), t.ledger.flush(), t.timeline.keep(oldest))
+	err = cmp.Or(err, t.retireDrained(), t.ledger.flush())
+	if t.started {
+		err = cmp.Or(err, t.timeline.keep(oldest))
+	}
+	t.started = true
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,7 +134,7 @@ func (t *Table) takeStock() (err error) {
 	return err
 }
 
-// noteAges tells each stream the residence time of its oldest message, and returns the longest.
+// noteAges tells each stream the residence time of its oldest message, and returns the longest that is certain.
 func (t *Table) noteAges() (longest time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -141,10 +146,10 @@ func (t *Table) noteAges() (longest time.Duration) {
 	}
 	for s, at := range first {
 		was := s.overdueLocked()
-		if s.oldest = t.timeline.age(at); was && !s.overdueLocked() {
+		if s.oldest = t.Age(at); was && !s.overdueLocked() {
 			s.relievedLocked()
 		}
-		longest = max(longest, s.oldest)
+		longest = max(longest, s.oldest.Certain)
 	}
 	return longest
 }
@@ -162,10 +167,11 @@ func (t *Table) expire(s *Stream) error {
 	t.mu.Lock()
 	oldest := s.oldest
 	t.mu.Unlock()
-	if lifetime == 0 || oldest < lifetime {
+	if lifetime == 0 || oldest.Certain < lifetime {
 		return nil
 	}
-	before := t.timeline.before(t.agreed(s).lifetime)
+	lifetime = t.agreed(s).lifetime
+	before := t.timeline.Before(func(age clock.Age) bool { return age.Certain >= lifetime })
 	c, err := t.oldest(s.is, func(next int64, _ amount) bool { return next < before })
 	return cmp.Or(t.giveUp(c, cause), err)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -175,18 +176,19 @@ func TestMessageAgesWhenTheLogHasMovedOn(t *testing.T) {
 func TestTimelineOfAYearIsSmallAndNeverEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const hours = 365 * 24
-		l := &timeline{opened: time.Now()}
+		l, _ := clock.NewTimeline(clock.New(clock.Options{}), clock.TimelineState{}, 0)
 		for i := range int64(hours) {
-			l.mark(i + 1)
+			l.Mark(i + 1)
 			time.Sleep(time.Hour)
 		}
 		for i := range int64(hours) {
-			if got, want := l.age(i), time.Duration(hours-i)*time.Hour; got > want || got < want-want/precision {
+			if got, want := l.Age(i).Certain, time.Duration(hours-i)*time.Hour; got > want || got < want-want/clock.Precision {
 				t.Fatalf("age %v, want %v", got, want)
 			}
 		}
-		if len(l.marks) > 1000 {
-			t.Errorf("%d marks", len(l.marks))
+		marks := l.State(hours).Marks
+		if len(marks) > 1000 {
+			t.Errorf("%d marks", len(marks))
 		}
 	})
 }

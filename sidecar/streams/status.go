@@ -71,7 +71,7 @@ func (t *Table) Status() Status {
 		status.Streams = append(status.Streams, StreamStatus{
 			Name: p.Name, Ack: cmp.Or(p.Ack, new(broker.Send).UsualLevel(t.spool)), WhenFull: p.WhenFull,
 			MaxBytes: t.shownLimit(p), MaxMessages: p.MaxMessages, Draining: i >= len(l.policies),
-			Messages: s.held.messages, Bytes: s.held.bytes, Estimated: estimated[s], Oldest: s.oldest,
+			Messages: s.held.messages, Bytes: s.held.bytes, Estimated: estimated[s], Oldest: s.oldest.Apparent,
 			Full:     s.refusing || !s.takesLocked(amount{1, 1}),
 			Accepted: s.accepted.messages, AcceptedBytes: s.accepted.bytes, Rejected: s.rejected, Unconfirmed: s.unconfirmed,
 			Lost: maps.Clone(b.Lost[p.Name]),

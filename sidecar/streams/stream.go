@@ -3,9 +3,9 @@ package streams
 import (
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -15,9 +15,9 @@ type Stream struct {
 	policy atomic.Pointer[Policy]
 
 	// Guarded by Table.mu.
-	held, coming amount        // the sums over its accounts
-	oldest       time.Duration // as the keeper saw it last
-	refusing     bool          // the last send found no room, and none has come since
+	held, coming amount    // the sums over its accounts
+	oldest       clock.Age // as the keeper saw it last
+	refusing     bool      // the last send found no room, and none has come since
 	room         signal
 
 	accepted              amount
@@ -44,7 +44,7 @@ func (s *Stream) takesLocked(more amount) bool {
 
 func (s *Stream) overdueLocked() bool {
 	most := s.Policy().MaxAge
-	return most > 0 && s.held.messages > 0 && s.oldest >= most
+	return most > 0 && s.held.messages > 0 && s.oldest.Certain >= most
 }
 
 // refusalLocked says why the stream does not take more.

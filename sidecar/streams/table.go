@@ -58,7 +58,7 @@ type Table struct {
 	storeBytes int64
 	maxBytes   int64 // of a stream that sets none
 	layout     atomic.Pointer[layout]
-	timeline   *timeline
+	timeline   *residence
 	wake       wake.Signal // of the keeper
 	traffic    wake.Signal // like wake, for a round that can wait for up to roundEvery
 	stopped    chan struct{}
@@ -66,8 +66,9 @@ type Table struct {
 	heard      atomic.Bool   // an upstream has acknowledged something since a gap was opened
 	skips      pendingSkips
 
-	work   sync.Mutex // held to give messages up, and to change the ledger or the layout
-	ledger *ledger
+	work    sync.Mutex // held to give messages up, and to change the ledger or the layout
+	ledger  *ledger
+	started bool // the round of Attach is over, which must not wait for replicas to save the timeline
 
 	fence sync.RWMutex // appends share it; the deletion of a topic has it alone
 
@@ -106,7 +107,7 @@ func New(o Options) (*Table, error) {
 	if t.ledger, err = openLedger(file(ledgerFile)); err != nil {
 		return nil, err
 	}
-	if t.timeline, err = openTimeline(file(timelineFile), stats.MaxOffset, t.log); err != nil {
+	if t.timeline, err = openResidence(file(timelineFile), t.spool, t.log); err != nil {
 		return nil, err
 	}
 	t.restoreFloors()
@@ -156,7 +157,7 @@ func (t *Table) Backlog(q *spool.Queue, from int64) (messages, bytes int64, olde
 	}
 	size, first, err := t.spool.Measure(q, from, from+1)
 	if err == nil {
-		bytes, oldest = messages*size, t.timeline.age(first)
+		bytes, oldest = messages*size, t.Age(first).Apparent
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
