@@ -178,6 +178,7 @@ func (g *group) stepLeader() {
 	case op < 83: // everything expires
 		must(g.t, s.log.EndSegmentIf(func(active *segment.Segment) bool { return s.End() > active.Base() }))
 		commitAll(g.t, s)
+		s.retention.NoteEnd()
 		time.Sleep(2 * g.o.MaxAge)
 		fallthrough
 	default:

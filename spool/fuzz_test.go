@@ -48,7 +48,7 @@ func FuzzFilesBesideTheLog(f *testing.F) {
 	delete(files, "ballast") // 2 MiB of zeros
 	names := []string{
 		"checkpoint", filepath.Join("consumequeue", "TopicTest", "0", segment.FileName(0)),
-		"cursors.json", "deleted.json", "losses.json", segment.FormatFile, "deleted.log",
+		"cursors.json", "deleted.json", "losses.json", segment.FormatFile, "deleted.log", "clock.json",
 	}
 	const mayLose = 3 // from here on: tables that say what counts
 	for i, name := range names {

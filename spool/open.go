@@ -59,6 +59,7 @@ func (s *Spool) openParts(seeded *seed.Trailer) (err error) {
 	if seeded != nil {
 		s.dir.RemoveRepairs(0, math.MaxInt64)
 	}
+	ages := retention.LoadClock(s.dir)
 	if s.log, err = commitlog.Open(s.dir, file, st, o.logOptions()); err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ func (s *Spool) openParts(seeded *seed.Trailer) (err error) {
 	s.checkpoints = &checkpointer{dir: s.dir, file: file, log: s.log, queues: s.queues, index: s.index}
 	limits := o.retentionOptions()
 	limits.TrimDerived = s.checkpoints.trimDerived
-	s.retention = retention.New(s.dir, s.log, s.queues, s.checkpoints, limits)
+	s.retention = retention.New(s.dir, s.log, s.queues, s.checkpoints, ages, limits)
 	s.dir.SaveLosses()
 	if err := s.log.SaveExtent(); err != nil {
 		return err

@@ -97,6 +97,7 @@ func testOldSegmentsGoAroundHeldMessages(t *testing.T) {
 	if e.retain(); e.s.Stats().CopiedBytes > 0 {
 		t.Error("copied without need")
 	}
+	e.s.retention.NoteEnd()
 	time.Sleep(100 * time.Hour)
 	if e.retain(); e.s.Stats().Segments > 2 {
 		t.Errorf("%d segments are left", e.s.Stats().Segments)

@@ -130,6 +130,7 @@ func testMaxAge(t *testing.T) {
 		put(t, s, q, fmt.Sprintf("message %04d %0600d", i, i))
 	}
 	drain(t, s)
+	s.retention.NoteEnd()
 	now = now.Add(25 * 365 * 24 * time.Hour) // a step, not age
 	s.retention.Pass(t.Context())
 	if n := s.Stats().Retired; n != 0 {

@@ -19,8 +19,7 @@ type Retention struct {
 // Retention returns the current values.
 func (s *Spool) Retention() Retention { return Retention(s.retention.Policy()) }
 
-// SetRetention changes them from the next pass of retention on. Options.MaxAge still bounds how far
-// the clock at Open is trusted.
+// SetRetention changes them from the next pass of retention on.
 func (s *Spool) SetRetention(r Retention) error {
 	if r.MaxAge <= 0 || r.MaxUsed < 0 || r.MaxUsed > 100 {
 		return fmt.Errorf("spool: keep messages for %v and use %d %% of the disk: want more than 0, and 0 to 100", r.MaxAge, r.MaxUsed)

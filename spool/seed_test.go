@@ -39,6 +39,7 @@ func expireAll(t *testing.T, s *Spool) {
 	t.Helper()
 	must(t, s.log.EndSegmentIf(func(*segment.Segment) bool { return true }))
 	appendTo(t, s, "none", 0, 0)
+	s.retention.NoteEnd()
 	time.Sleep(2 * s.o.MaxAge)
 	for range s.log.Segments().Segments() {
 		runBackground(t, s)

@@ -79,6 +79,7 @@ func (s *Spool) stop() (err error) {
 	if err := s.checkpoints.save(); err != nil {
 		return err
 	}
+	s.retention.SaveClock()
 	if s.checkpoints.Offset() < s.log.End() || s.o.Role == Follower {
 		return nil // as after a crash: uncommitted records follow the checkpoint, or the leader has more
 	}

@@ -20,7 +20,8 @@ func testTopicMaxAge(t *testing.T) {
 		for range 10 {
 			put(t, s, short, "m")
 			put(t, s, long, "m")
-			time.Sleep(time.Hour)
+			s.retention.NoteEnd()
+			time.Sleep(time.Hour - time.Millisecond)
 		}
 		if err := s.queues.DispatchAll(); err != nil {
 			t.Fatal(err)

@@ -79,22 +79,27 @@ func (g *Group) majority(limit func(*Limits) int64) int64 {
 	return Majority(limits)
 }
 
-// ExpiredAt returns the store time in ms up to which a majority considers messages expired.
-func (g *Group) ExpiredAt() int64 {
-	return -g.majority(func(l *Limits) int64 { return l.MaxAge.Milliseconds() - l.Clock })
+// MaxAge returns the age from which both this replica and a majority consider messages expired.
+func (g *Group) MaxAge() time.Duration {
+	return max(g.Own.MaxAge, time.Duration(g.majority(func(l *Limits) int64 { return int64(l.MaxAge) })))
 }
 
-// TopicExpiredAt is ExpiredAt for a topic to which this replica gives an age limit of its own.
-func (g *Group) TopicExpiredAt(topic string, own time.Duration) int64 {
-	return -g.majority(func(l *Limits) int64 {
+// TopicMaxAge is MaxAge for a topic to which this replica gives an age limit of its own.
+func (g *Group) TopicMaxAge(topic string, own time.Duration) time.Duration {
+	return max(own, time.Duration(g.majority(func(l *Limits) int64 {
 		if l == &g.Own {
-			return own.Milliseconds() - l.Clock
+			return int64(own)
 		}
 		if age, ok := l.TopicAges.Of(topic); ok {
-			return age.Milliseconds() - l.Clock
+			return int64(age)
 		}
 		return Unlimited
-	})
+	})))
+}
+
+// ClockAhead reports whether this replica's clock is more than a tolerance past the time that a majority has reached.
+func (g *Group) ClockAhead(tolerance time.Duration) bool {
+	return g.Own.Clock-tolerance.Milliseconds() > -g.majority(func(l *Limits) int64 { return -l.Clock })
 }
 
 // MaxBytes returns the size limit of the majority, or 0 for none. It may be above or below the replica's own.

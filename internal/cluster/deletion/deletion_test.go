@@ -29,8 +29,11 @@ func TestExpiry(t *testing.T) {
 	right := Limits{Clock: 100_000, MaxAge: time.Minute, TopicAges: TopicAges{{[]string{"logs-*"}, 10 * time.Second}}}
 	for _, wrong := range []Limits{{Clock: 100_000, MaxAge: time.Second}, {Clock: 900_000, MaxAge: time.Minute}} {
 		for _, g := range []*Group{groupOf(wrong, right), groupOf(wrong, right, right)} {
-			if all, logs, other := g.ExpiredAt(), g.TopicExpiredAt("logs-a", time.Second), g.TopicExpiredAt("b", time.Second); all != 40_000 || logs != 90_000 || other > 0 {
-				t.Errorf("%+v: messages expire at %d, logs at %d, others at %d", g, all, logs, other)
+			if all, logs, other := g.MaxAge(), g.TopicMaxAge("logs-a", time.Second), g.TopicMaxAge("b", time.Second); all != time.Minute || logs != 10*time.Second || other != Unlimited {
+				t.Errorf("%+v: messages expire after %v, logs after %v, others after %v", g, all, logs, other)
+			}
+			if ahead := g.ClockAhead(time.Minute); ahead != (wrong.Clock > right.Clock) {
+				t.Errorf("%+v: the clock is ahead: %t", g, ahead)
 			}
 		}
 	}

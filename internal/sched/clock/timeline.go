@@ -94,9 +94,19 @@ func (l *Timeline) Age(offset int64) Age {
 
 // Before returns the log offset before which all records are old enough.
 func (l *Timeline) Before(old func(Age) bool) (offset int64) {
+	return l.before(func(at time.Duration) bool { return old(l.watch.Since(at)) })
+}
+
+// BeforeRunning is Before for an age in running time alone.
+func (l *Timeline) BeforeRunning(age time.Duration) (offset int64) {
+	now := l.watch.Now()
+	return l.before(func(at time.Duration) bool { return now-at >= age })
+}
+
+func (l *Timeline) before(old func(at time.Duration) bool) (offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i := sort.Search(len(l.marks), func(i int) bool { return !old(l.watch.Since(l.marks[i].At)) }); i > 0 {
+	if i := sort.Search(len(l.marks), func(i int) bool { return !old(l.marks[i].At) }); i > 0 {
 		return l.marks[i-1].End
 	}
 	return 0

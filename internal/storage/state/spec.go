@@ -116,6 +116,7 @@ var specs = []Spec{
 
 	{Name: "abort"},
 	{Name: "ballast"},
+	{Name: "clock.json"},
 	{Name: "cursors.progress"},
 	{Name: "format.json"},
 	{Name: "lock"},

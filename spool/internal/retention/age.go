@@ -3,34 +3,35 @@ package retention
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// A clock gives the time for retention. Edge hosts boot in 1970 and jump to the present, and such a
-// step must not delete messages.
-//
-// It starts at the wall clock, but not before the newest message and not more than half of MaxAge after
-// it, so a host that was off for a month deletes nothing at first. Then it advances with the monotonic
-// clock. A wall clock that is behind overrides it; one that is ahead does not.
-type clock struct {
-	start  int64 // ms since 1970
-	opened time.Time
+// An expiry says which records have reached an age. A deletion cannot be undone, so it goes by clock.Age.Certain.
+// Store times may come from a wrong clock. They count only for the records that are older than the timeline, as
+// after an upgrade, and only by a confirmed clock.
+type expiry struct {
+	before    int64 // all records before this log offset have
+	inherited int64 // those before this one have if their store time is old
+	storedBy  int64 // the newest store time that is old, in ms
 }
 
-func newClock(wall time.Time, newest int64, maxAge time.Duration) clock {
-	start := wall.UnixMilli()
-	if newest > 0 {
-		start = min(max(start, newest), newest+maxAge.Milliseconds()/2)
+func (m *Manager) expiry(g *deletion.Group, age time.Duration) expiry {
+	age = age.Truncate(time.Millisecond)
+	if g.ClockAhead(clock.Tolerance) { // even a time service can be wrong
+		return expiry{before: m.ages.timeline.BeforeRunning(age)}
 	}
-	return clock{start: start, opened: time.Now()}
+	e := expiry{before: m.ages.timeline.Before(func(a clock.Age) bool { return a.Certain >= age })}
+	if now := m.dir.Clock.Read(); now.Wall.Confirmed {
+		e.inherited, e.storedBy = m.ages.inherited, now.Time.Add(-age).UnixMilli()
+	}
+	return e
 }
 
-// now returns the time in ms since 1970.
-func (c *clock) now(wall time.Time) int64 {
-	return min(c.start+time.Since(c.opened).Milliseconds(), wall.UnixMilli())
-}
+// NoteEnd starts the age of the records that have been appended since the last pass.
+func (m *Manager) NoteEnd() { m.ages.timeline.State(m.log.End()) }
 
 // retireExpired deletes the segments whose newest message is older than MaxAge.
 func (m *Manager) retireExpired() {
@@ -50,41 +51,56 @@ func (m *Manager) retireExpired() {
 
 // expired returns the segments at the log's start that are too old, or will be within a time. The caller holds mu.
 func (m *Manager) expired(within time.Duration) []*segment.Segment {
-	now := m.clock.now(m.dir.Now()) + within.Milliseconds()
-	maxAge := m.maxAge(now)
+	g := m.group()
+	e := m.expiry(g, g.MaxAge()-within)
 	segs, n := m.segments.Segments(), 0
-	for i, next := range segs[1:] {
-		// The next segment's first message is newer than all of this one, unless the clock went back.
-		newest := commitlog.FirstStoreTime(next)
-		if end := m.log.End(); next.Base() == end && m.queues.Dispatched() == end { // this one was ended early
-			newest = m.queues.LastStoreTime()
+	for i, seg := range segs[:len(segs)-1] {
+		if seg.End() <= e.before {
+			n = i + 1
+			continue
 		}
-		if newest > now-maxAge || m.youngBeforeClockStep(segs[i], now, maxAge) {
+		if seg.End() > e.inherited {
 			break
 		}
-		if newest != 0 { // recovery may have emptied the segment
+		last, err := m.lastStoreTime(seg)
+		if err != nil || last > e.storedBy { // after an error, the next pass tries again
+			break
+		}
+		if clock.IsSet(time.UnixMilli(last)) { // otherwise it goes with a later one
 			n = i + 1
 		}
 	}
 	return segs[:n]
 }
 
-// youngBeforeClockStep reports whether seg precedes a backward step of the store time and has a
-// message younger than maxAge. A time more than maxAge in the future is ignored, or it would block
-// retention indefinitely. Times are in ms.
-func (m *Manager) youngBeforeClockStep(seg *segment.Segment, now, maxAge int64) bool {
-	if seg.End() > m.log.ClockStepAt() {
-		return false
+// lastStoreTime returns the store time in ms of a full segment's last record, or 0. The caller holds mu.
+func (m *Manager) lastStoreTime(seg *segment.Segment) (int64, error) {
+	if last, cached := m.lastStoreTimes[seg.Base()]; cached {
+		return last, nil
 	}
-	last, cached := m.lastStoreTimes[seg.Base()]
-	if !cached {
-		var err error
-		if last, err = m.log.Reader.LastStoreTime(seg); err != nil {
-			return true // the next pass tries again
-		}
+	last, err := m.log.Reader.LastStoreTime(seg)
+	if err == nil {
 		m.lastStoreTimes[seg.Base()] = last
 	}
-	return last > now-maxAge && last <= now+maxAge
+	return last, err
+}
+
+// firstUnexpired returns the offset of the first message that a queue must keep.
+func (m *Manager) firstUnexpired(q *consumequeue.Queue, e expiry) (int64, error) {
+	first, err := m.queues.FirstAtOrAfter(q, q.Min(), e.before)
+	if err != nil || e.inherited <= e.before {
+		return first, err
+	}
+	inheritedEnd, err := m.queues.FirstAtOrAfter(q, first, e.inherited)
+	if err != nil {
+		return first, err
+	}
+	young, err := m.queues.OffsetByTime(q, e.storedBy+1, false)
+	young = min(young, inheritedEnd)
+	if young > first && clock.IsSet(time.UnixMilli(m.queues.FirstStoreTime(q, young-1, young))) {
+		return young, err
+	}
+	return first, err
 }
 
 // topicAgeInterval is the time between two checks of the topics' own age limits.
@@ -102,18 +118,22 @@ func (m *Manager) hideExpiredByTopic() {
 	if m.o.KeepUnread {
 		floors = m.queues.Cursors().Floors()
 	}
-	expiry := m.topicExpiry()
+	g := m.group()
 	for _, q := range m.queues.All() {
 		age, ok := m.o.TopicMaxAge(q.Topic())
 		if !ok || q.Min() >= q.Max() {
 			continue
 		}
-		to, err := m.queues.OffsetByTime(q, expiry(q.Topic(), age), false)
+		e := m.expiry(g, g.TopicMaxAge(q.Topic(), age))
+		to, err := m.firstUnexpired(q, e)
 		if err != nil {
 			continue // the next pass tries again
 		}
 		if floor, ok := floors[q]; ok {
 			to = min(to, floor)
+		}
+		if to > q.Min() {
+			m.ages.hiddenTo = max(m.ages.hiddenTo, e.before)
 		}
 		m.queues.Deletions.Announce(q, to)
 		q.Hide(to)

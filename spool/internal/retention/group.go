@@ -51,7 +51,9 @@ func (m *Manager) limitsOn(d disk) deletion.Limits {
 
 func (m *Manager) group() *deletion.Group {
 	g := &deletion.Group{Own: m.Limits()}
-	g.Peers, g.Waiting = m.o.PeerLimits()
+	if m.o.PeerLimits != nil {
+		g.Peers, g.Waiting = m.o.PeerLimits()
+	}
 	return g
 }
 
@@ -86,27 +88,6 @@ func (m *Manager) maxBytes() int64 {
 	g := m.group()
 	g.Waiting = g.Waiting && !m.follower() // a follower's limit deletes nothing, and its leader may never report one
 	return g.MaxBytes()
-}
-
-// maxAge returns the age limit in ms that is in force at a time of the retention's clock.
-func (m *Manager) maxAge(now int64) int64 {
-	own := m.Policy().MaxAge.Milliseconds()
-	if m.o.PeerLimits == nil {
-		return own
-	}
-	return now - min(now-own, max(m.group().ExpiredAt(), 0))
-}
-
-// topicExpiry returns a function that gives the store time in ms before which a topic's messages are hidden.
-func (m *Manager) topicExpiry() func(topic string, age time.Duration) int64 {
-	now := m.clock.now(m.dir.Now())
-	if m.o.PeerLimits == nil {
-		return func(_ string, age time.Duration) int64 { return now - age.Milliseconds() }
-	}
-	g := m.group()
-	return func(topic string, age time.Duration) int64 {
-		return min(now-age.Milliseconds(), max(g.TopicExpiredAt(topic, age), 0))
-	}
 }
 
 // groupHeadroom returns how much a leader's log may grow until it fills the disk of a replica.

@@ -35,7 +35,7 @@ func open(t *testing.T, o Options) *fixture {
 	logtest.Must(t, err)
 	t.Cleanup(func() { _ = queues.Close() })
 	f := &fixture{t: t}
-	f.Manager = New(base.Dir, base.Log, queues, f, o)
+	f.Manager = New(base.Dir, base.Log, queues, f, LoadClock(base.Dir), o)
 	disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
 		if op.Kind == faultfs.Sync && filepath.Base(filepath.Dir(op.Name)) == commitlog.DirName {
 			f.logSyncs++
@@ -95,6 +95,7 @@ func TestExpiredSegmentsShareOneFlush(t *testing.T) {
 		f.fill("T", 10)
 		logtest.Must(t, f.put("T", commitlog.NoReserve))
 		logtest.Must(t, f.CatchUp())
+		f.NoteEnd()
 		time.Sleep(2 * time.Hour)
 		var first int64
 		f.AddHook(func(int64) error { // a delivery happens to run during each question

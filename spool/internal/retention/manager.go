@@ -82,7 +82,7 @@ type Manager struct {
 	checkpoints Checkpoints
 
 	policy atomic.Pointer[Policy]
-	clock  clock
+	ages   *ClockFile
 	hooks  hooks
 	gate   commitlog.Gate
 	runNow chan chan<- struct{}
@@ -126,17 +126,17 @@ const (
 )
 
 // New returns the Manager of a recovered log and makes it the log's Space.
-func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, checkpoints Checkpoints, o Options) *Manager {
+func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, checkpoints Checkpoints, ages *ClockFile, o Options) *Manager {
 	m := &Manager{
 		o: o, dir: dir, logger: dir.Logger, log: log, segments: log.Segments(), retained: log.Retained(),
-		queues: queues, checkpoints: checkpoints,
-		clock:          newClock(dir.Now(), queues.LastStoreTime(), o.MaxAge),
+		queues: queues, checkpoints: checkpoints, ages: ages,
 		hooks:          hooks{log: log, queues: queues},
 		compactor:      compactor{tally: tally{log: log, queues: queues}, sampler: sampler{log, make(map[int64]held.File)}},
 		gate:           commitlog.Gate{Logger: dir.Logger},
 		runNow:         make(chan chan<- struct{}),
 		lastStoreTimes: make(map[int64]int64),
 	}
+	ages.resume(log.End())
 	m.policy.Store(&o.Policy)
 	m.updateQuota()
 	m.sample.Store(new(diskSample))
@@ -189,12 +189,14 @@ func (m *Manager) Run(ctx context.Context) {
 		}
 		tick := ticker.Next()
 		m.setIdle(ticker.Slowed())
+		m.saveClockIfDue()
 		select {
 		case <-tick:
 		case <-m.dir.SpaceCheck:
 			m.dir.Activity.Note()
 		case done := <-m.runNow:
 			m.topicAgesAt = time.Time{}
+			m.NoteEnd()
 			start := time.Now()
 			for m.Pass(ctx); m.hookBlocked && time.Since(start) < hookTimeout && wake.Sleep(ctx, hookRetry); {
 				m.Pass(ctx)
@@ -227,6 +229,7 @@ func (m *Manager) Pass(ctx context.Context) {
 	if !m.log.CheckFiles() {
 		return // deleting and copying would hide the loss from the next start
 	}
+	m.ages.timeline.Mark(m.log.End())
 	m.updateCapacity()
 	m.enforceQuota()
 	m.sampleDisk()
