@@ -78,10 +78,13 @@ func (s *situation) candidates(heard func(*Report) bool) []Report {
 func (s *situation) ranked(members []Report) []Report {
 	// A master that was fenced while it ran could not work, although its log is the longest.
 	relieved := func(r *Report) bool { return s.record.Fence != 0 && s.led(r) && !r.Restarted }
+	// Without such a proof, the longest log matters more than the clock.
+	avoidable := func(r *Report) bool { return r.ClockWrong && s.provedWithoutRestart(r) }
 	slices.SortStableFunc(members, func(a, b Report) int {
 		return cmp.Or(falseFirst(a.Lacks != "", b.Lacks != ""), falseFirst(a.Failing, b.Failing), falseFirst(relieved(&a), relieved(&b)),
-			falseFirst(s.provedWithoutRestart(&b), s.provedWithoutRestart(&a)), falseFirst(a.Damaged, b.Damaged),
-			cmp.Compare(b.End, a.End), falseFirst(a.Restarted, b.Restarted), b.Saved.Compare(a.Saved), cmp.Compare(a.Lockout, b.Lockout))
+			falseFirst(s.provedWithoutRestart(&b), s.provedWithoutRestart(&a)), falseFirst(avoidable(&a), avoidable(&b)), falseFirst(a.Damaged, b.Damaged),
+			cmp.Compare(b.End, a.End), falseFirst(a.ClockWrong, b.ClockWrong), falseFirst(a.Restarted, b.Restarted),
+			b.Saved.Compare(a.Saved), cmp.Compare(a.Lockout, b.Lockout))
 	})
 	return members
 }

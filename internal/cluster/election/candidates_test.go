@@ -18,6 +18,8 @@ func stranded(r *Report)  { r.Stranded = true }
 func lacking(r *Report)   { r.Lacks = "its topics" }
 func inOffice(r *Report)  { r.Master, r.Fenced = true, false }
 
+func misdated(r *Report) { r.ClockWrong = true }
+
 func tried(r *Report)     { r.Lockout = LoginTried }
 func loginLost(r *Report) { r.Lockout = LoginLost }
 
@@ -54,6 +56,33 @@ func TestDecisionsWithQuorumsAndRestores(t *testing.T) {
 		"a stranded master":                            {situation{record: three, alive: []Report{current(1, inOffice, stranded, longer), current(2, stranded), current(3)}}, fence},
 		"is not elected again": {
 			situation{record: fenced, alive: []Report{current(1, sawFence, longer), current(2, sawFence), current(3, sawFence)}}, "term 6 master 2",
+		},
+		"a wrong clock is elected last": {
+			situation{record: fenced, alive: []Report{current(2, sawFence, misdated), current(3, sawFence)}}, "term 6 master 3",
+		},
+		"a wrong clock with the only whole log": {
+			situation{record: fenced, alive: []Report{current(2, sawFence, misdated, longer), current(3, sawFence)}}, "term 6 master 2",
+		},
+		"a wrong clock waits for fresh reports": {
+			situation{record: three, alive: []Report{current(1, longer, func(r *Report) { r.Unfit = "is stopping" }), current(2, misdated, longer), current(3)}}, fence,
+		},
+		"a wrong clock after a restart of all": {
+			situation{record: pair, alive: []Report{current(1, restarted, misdated), current(2, restarted)}}, "term 6 master 2",
+		},
+		"a wrong clock is better than a loss": {
+			situation{record: pair, alive: []Report{current(1, restarted), current(2, restarted, misdated, longer)}}, "term 6 master 2",
+		},
+		"a wrong clock is better than a failing disk": {
+			situation{record: pair, alive: []Report{current(1, inOffice, failing), current(2, served, misdated)}}, "term 6 master 2",
+		},
+		"a master with a wrong clock gives way": {
+			situation{record: pair, alive: []Report{current(1, inOffice, misdated), current(2, served)}}, "term 6 master 2",
+		},
+		"all clocks are wrong": {
+			situation{record: pair, alive: []Report{current(1, inOffice, misdated), current(2, served, misdated)}}, nothing,
+		},
+		"the right clock cannot log in": {
+			situation{record: pair, alive: []Report{current(1, inOffice, misdated), current(2, served, tried)}}, nothing,
 		},
 		"nor is its successor relieved at once": {
 			situation{record: pair, alive: []Report{current(1, stranded, func(r *Report) { r.Term = 4 }), current(2, stranded)}}, nothing,

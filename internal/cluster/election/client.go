@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
@@ -55,6 +56,8 @@ type link struct {
 	problem string
 	// revision is that of the last view, and stays when the connection ends.
 	revision int
+	// told is the time in that view, which arrived at toldAt.
+	told, toldAt time.Time
 }
 
 // NewClient returns a Client that Run connects.
@@ -177,7 +180,7 @@ func (c *Client) publish(l *link, view *View, err error) {
 		c.newest = view.Record
 	}
 	if view != nil {
-		l.revision = view.Revision
+		l.revision, l.told, l.toldAt = view.Revision, time.UnixMilli(view.Time), time.Now()
 	}
 	close(c.changed)
 	c.changed = make(chan struct{})
@@ -247,6 +250,20 @@ func (c *Client) Revision() int {
 		lowest = min(lowest, l.revision)
 	}
 	return lowest
+}
+
+// Clocks returns the controllers' clocks that are set, for a monotonic clock that now shows uptime. outdated reports
+// that a connected controller ignores Report.ClockWrong.
+func (c *Client) Clocks(uptime time.Duration) (clocks []clock.Setting, outdated bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, l := range c.links {
+		if clock.IsSet(l.told) {
+			clocks = append(clocks, clock.Setting{Zero: l.told.Add(time.Since(l.toldAt) - uptime).UnixMilli()})
+		}
+		outdated = outdated || l.view != nil && l.view.Time == 0
+	}
+	return clocks, outdated
 }
 
 // Contact describes a Client's connections.

@@ -91,6 +91,8 @@ const waitingForMembers = "; waiting for the other in-sync replicas to report"
 func (s *situation) succeed(next *Report, cause string) decision {
 	d := decision{cause: cause}
 	switch {
+	case next.ClockWrong && !s.allFenced() && !s.overdueFence(): // another member's report may be out of date
+		return s.fence(cause)
 	case s.proves(next, func(r *Report) bool { return s.fenced(r) && !r.Restarted }) && !next.Restarted:
 		d.next = s.elect(next)
 	case s.gathering && !s.allPresent() && !s.provedWithoutRestart(next):
@@ -198,7 +200,12 @@ func (s *situation) relieve() decision {
 		helps = func(r *Report) bool { return r.Stranded && r.LatestTerm == s.record.Term }
 	case master.Lockout > 0 && s.led(master):
 		cause = fmt.Sprintf("master %d cannot log in at an upstream", master.ID)
-		helps = func(r *Report) bool { return r.Lockout < master.Lockout && r.Served && !r.Restarted && !r.Damaged }
+		helps = func(r *Report) bool {
+			return r.Lockout < master.Lockout && r.Served && !r.Restarted && !r.Damaged && (master.ClockWrong || !r.ClockWrong)
+		}
+	case master.ClockWrong && s.led(master):
+		cause = fmt.Sprintf("the clock of master %d is wrong", master.ID)
+		helps = func(r *Report) bool { return !r.ClockWrong && r.Lockout == 0 && r.Served && !r.Restarted }
 	default:
 		return decision{}
 	}
@@ -256,6 +263,8 @@ func (s *situation) grant() (d decision, refusal string) {
 		return d, fmt.Sprintf("the disk of replica %d fails", chosen.ID)
 	case inOffice && chosen.Copy == s.record.Master:
 		return d, ""
+	case inOffice && chosen.ClockWrong && (master == nil || !master.ClockWrong):
+		return d, fmt.Sprintf("the clock of replica %d is wrong; set it first", chosen.ID)
 	case inOffice && chosen.Lacks != "":
 		return d, fmt.Sprintf("replica %d has lost data: %s", chosen.ID, chosen.Lacks)
 	case member && inOffice && master != nil:
@@ -287,7 +296,7 @@ func (s *situation) found() decision {
 	}
 	newestFirst := func(a, b Report) int {
 		return cmp.Or(cmp.Compare(b.Term, a.Term), falseFirst(b.Led, a.Led), falseFirst(a.Unfit != "", b.Unfit != ""),
-			falseFirst(b.hasData(), a.hasData()), cmp.Compare(b.End, a.End))
+			falseFirst(b.hasData(), a.hasData()), cmp.Compare(b.End, a.End), falseFirst(a.ClockWrong, b.ClockWrong))
 	}
 	ranked := slices.SortedStableFunc(slices.Values(s.alive), newestFirst)
 	first, second := &ranked[0], &ranked[1]

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
@@ -43,6 +44,7 @@ type Options struct {
 type Elector struct {
 	o       Options
 	created time.Time
+	clock   *clock.Clock
 	hearing chan struct{} // a semaphore of maxHearing
 
 	mu       sync.Mutex
@@ -81,7 +83,10 @@ type request struct {
 // NewElector returns an Elector that knows of no live replica.
 func NewElector(o Options) *Elector {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	return &Elector{o: o, created: time.Now(), hearing: make(chan struct{}, maxHearing), groups: map[string]*group{}}
+	return &Elector{
+		o: o, created: time.Now(), clock: clock.New(clock.Options{}),
+		hearing: make(chan struct{}, maxHearing), groups: map[string]*group{},
+	}
 }
 
 // Run follows changes of the Raft leadership until ctx ends. It then waits for the calls of Commit.
@@ -155,7 +160,8 @@ func (e *Elector) review(g *group) {
 	if e.stopped {
 		return
 	}
-	view := View{Revision: Revision, Record: e.o.Table.Get(g.name)}
+	now := e.clock.Read()
+	view := View{Revision: Revision, Record: e.o.Table.Get(g.name), Time: now.Time.UnixMilli()}
 	if e.o.Fault != nil {
 		view.Fault = e.o.Fault()
 	}
@@ -173,7 +179,7 @@ func (e *Elector) review(g *group) {
 		if claim := c.report.Claim; claim != nil && d.refusal != "" && s.wanted.id == c.report.ID {
 			v.Refused, v.Refusal = claim.Number, d.refusal
 		}
-		if c.offer(v) {
+		if c.offer(v, now.Wall) {
 			e.background.Go(func() { e.flush(c) })
 		}
 	}

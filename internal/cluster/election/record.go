@@ -162,6 +162,9 @@ type Report struct {
 	// last, and a failing master is replaced.
 	Failing bool `json:"failing,omitempty"`
 	Damaged bool `json:"damaged,omitempty"`
+	// ClockWrong is true while its clock disagrees with the majority. It is then elected only if no other can be
+	// without a loss, and as master it gives way.
+	ClockWrong bool `json:"clock_wrong,omitempty"`
 	// Lacks names committed data that the replica has lost and a peer may have. It is then elected only if all
 	// of the in-sync set have reported, and none can do better.
 	Lacks string `json:"lacks,omitempty"`
@@ -217,6 +220,8 @@ type View struct {
 	Leader bool `json:"leader,omitempty"`
 	// Fault says why an election cannot rely on this controller's vote, if so.
 	Fault string `json:"fault,omitempty"`
+	// Time is what the controller's clock shows, in ms since 1970. A controller without it ignores Report.ClockWrong.
+	Time int64 `json:"time,omitempty"`
 
 	// Only the Raft leader sets these fields.
 	// HandOver asks the master of the record's term to drain and step down.

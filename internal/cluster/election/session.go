@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/sched/clock"
 )
 
 // maxSessions bounds the replicas of one controller.
@@ -36,11 +38,16 @@ type viewKey struct {
 	voters                    int
 	version, refused          int64
 	problem, refusal, fault   string
+	// The time is told again after a step, and each hour against drift.
+	clockZero, hour int64
 }
 
 // offer queues a view if it is new. If it returns true, the caller must call flush.
-func (c *session) offer(v View) bool {
-	key := viewKey{true, v.Leader, v.HandOver, v.Voters, v.Record.Version, v.Refused, v.Problem, v.Refusal, v.Fault}
+func (c *session) offer(v View, wall clock.Setting) bool {
+	key := viewKey{
+		true, v.Leader, v.HandOver, v.Voters, v.Record.Version, v.Refused, v.Problem, v.Refusal, v.Fault,
+		wall.Zero, v.Time / time.Hour.Milliseconds(),
+	}
 	if key == c.told {
 		return false
 	}

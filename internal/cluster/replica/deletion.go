@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
@@ -22,9 +23,8 @@ const (
 	limitsInterval = time.Second
 	// A peer counts as present for presentFor after its connection has ended. Its limits count for rememberFor,
 	// so that neither its restart nor a fail-over leaves one replica to decide alone.
-	presentFor         = 4 * limitsInterval
-	rememberFor        = 30 * time.Second
-	maxClockDifference = time.Minute
+	presentFor  = 4 * limitsInterval
+	rememberFor = 30 * time.Second
 )
 
 // A Profile has the settings that should be equal on all replicas. A difference only shows in the Status.
@@ -52,6 +52,7 @@ type peerReport struct {
 	profile    *Profile
 	closedAt   *atomic.Pointer[time.Time] // of its connection; holds nil while that is open
 	clockAhead time.Duration
+	heardAt    time.Time
 }
 
 // A peerTable has the latest report of each peer. Reading it takes no lock.
@@ -108,18 +109,6 @@ func (r *Replica) PeerPolicies() (policies []json.RawMessage, waiting bool) {
 	return policies, waiting
 }
 
-// clockBehind reports whether the clocks of a majority are ahead of this one. They would take the messages
-// that it stores for older than they are, and delete them early.
-func (r *Replica) clockBehind() bool {
-	peers, ahead := r.peers.since(presentFor), 0
-	for _, peer := range peers {
-		if peer.clockAhead >= maxClockDifference {
-			ahead++
-		}
-	}
-	return 2*ahead > len(peers)+1
-}
-
 // differences compares this replica with its present peers.
 func (r *Replica) differences() (all []Difference) {
 	for _, peer := range r.peers.since(presentFor) {
@@ -129,7 +118,7 @@ func (r *Replica) differences() (all []Difference) {
 				d.Keys = append(d.Keys, key)
 			}
 		}
-		if peer.clockAhead.Abs() >= maxClockDifference {
+		if peer.clockAhead.Abs() >= clock.Tolerance {
 			d.ClockAheadSeconds = int64(peer.clockAhead.Round(time.Second) / time.Second)
 		}
 		if len(d.Keys) > 0 || d.ClockAheadSeconds != 0 {
@@ -137,6 +126,12 @@ func (r *Replica) differences() (all []Difference) {
 		}
 	}
 	return all
+}
+
+// A limitsFrame is the content of a wire.Limits frame.
+type limitsFrame struct {
+	deletion.Limits
+	Clocks []peerClock `json:"clocks,omitempty"` // of a master's other slaves
 }
 
 // A limitsExchange sends and receives limits and profiles on one connection. One goroutine may do each.
@@ -180,7 +175,7 @@ func (e *limitsExchange) sendIfDue(now time.Time) error {
 			return err
 		}
 	}
-	return wire.SendJSON(e.conn, wire.Limits, e.r.store.Load().spool.Limits())
+	return wire.SendJSON(e.conn, wire.Limits, limitsFrame{e.r.store.Load().spool.Limits(), e.r.clocksFor(e.peer.ID)})
 }
 
 // receive handles a Profile or Limits frame.
@@ -190,15 +185,16 @@ func (e *limitsExchange) receive(f wire.Frame) error {
 		e.received = &profile
 		return err
 	}
-	limits, err := wire.DecodeJSON[deletion.Limits](f)
+	limits, err := wire.DecodeJSON[limitsFrame](f)
 	switch {
 	case err != nil:
 		return err
-	case e.received == nil || limits.MaxAge <= 0 || min(limits.MaxBytes, limits.Capacity, limits.Disk) < 0:
+	case e.received == nil || limits.MaxAge <= 0 || min(limits.MaxBytes, limits.Capacity, limits.Disk) < 0, len(limits.Clocks) > wire.MaxPeers:
 		return f.Unexpected()
 	}
 	limits.TopicAges = e.received.TopicAges
 	ahead := time.UnixMilli(limits.Clock).Sub(time.UnixMilli(e.r.store.Load().spool.Limits().Clock))
-	e.r.peers.put(peerReport{Peer: e.peer, limits: limits, profile: e.received, closedAt: e.closedAt, clockAhead: ahead})
+	e.r.peers.put(peerReport{Peer: e.peer, limits: limits.Limits, profile: e.received, closedAt: e.closedAt, clockAhead: ahead, heardAt: time.Now()})
+	e.r.observeClocks(append(limits.Clocks, peerClock{e.peer.ID, limits.Clock}))
 	return nil
 }

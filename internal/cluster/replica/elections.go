@@ -33,6 +33,8 @@ type elections struct {
 	stopping atomic.Bool
 	// steadySince is when the controllers last gained or lost their leader, or began an election.
 	steadySince atomic.Pointer[time.Time]
+	// clockRightAt is when a report last found no fault with the clock.
+	clockRightAt atomic.Pointer[time.Time]
 
 	// set belongs to the last term that this replica won.
 	set atomic.Pointer[controllerSet]

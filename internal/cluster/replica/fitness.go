@@ -40,10 +40,11 @@ func (e *elections) report() election.Report {
 		Term:   saved.Term, LatestTerm: saved.LatestTerm, End: end,
 		Incarnation: store.incarnation, Restarted: !r.caughtUp.Load(), Fenced: fenced, Served: l.served(), Stranded: e.stranded(),
 		Master: saved.Role == Master, Led: saved.Led, Adopted: e.adopted, Claim: e.claim.Load(),
-		Failing: r.diskFull(store, saved.Role) || r.clockBehind() ||
+		Failing: r.diskFull(store, saved.Role) ||
 			errors.Is(refusal, spool.ErrBroken) || errors.Is(refusal, spool.ErrDisk) || store.hung() || r.meta.failing.Load(),
 		Damaged: slices.ContainsFunc(sp.Losses(), func(l spool.Loss) bool { return l.Topic == "" && l.To > start }),
 	}
+	e.reportClock(&report)
 	if report.Lacks = r.lacks(); report.Lacks != "" && report.Master { // no slave can join it
 		report.Failing = true
 	}

@@ -422,7 +422,9 @@ func (m *master) watchPeers() {
 				return !slices.Contains(saved.InSync, p.ID) && m.sessions.absence(p.ID, start) > forgetAfter
 			}
 			if slices.ContainsFunc(saved.Peers, retired) {
-				saved.Peers = slices.DeleteFunc(slices.Clone(saved.Peers), retired)
+				former := saved.Peers
+				saved.Peers = slices.DeleteFunc(slices.Clone(former), retired)
+				m.r.forgetClocks(former, saved.Peers)
 			}
 		})
 	}

@@ -148,8 +148,10 @@ func (c *receiver) savePeers(f wire.Frame) error {
 	}
 	r := c.slave.r
 	return r.meta.update(func(m *meta) {
+		former := m.Peers
 		m.Peers = slices.DeleteFunc(peers, func(p wire.Peer) bool { return p.ID == r.o.ID })
 		m.addPeer(c.master)
+		r.forgetClocks(former, m.Peers)
 	})
 }
 

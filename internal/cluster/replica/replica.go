@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sockets"
@@ -69,6 +70,7 @@ type masterHint struct{ broker, replication string }
 // caller must then call Run or Close.
 func Open(o Options) (*Replica, error) {
 	o.Store.FS = cmp.Or(o.Store.FS, segment.OS())
+	o.Store.Clock = cmp.Or(o.Store.Clock, clock.New(clock.Options{Wall: o.Store.Now})) // it outlasts each opening of the spool
 	o.Network = sockets.OrSystem(o.Network)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.MaxLag = cmp.Or(o.MaxLag, 3*time.Second)

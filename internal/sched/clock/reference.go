@@ -1,8 +1,10 @@
 package clock
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -53,6 +55,33 @@ func (c *Clock) Forget(name string) {
 	defer c.mu.Unlock()
 	delete(c.references, name)
 	c.judgeLocked(c.readLocked().Uptime)
+}
+
+// Observed returns the other clocks whose names have a prefix, as settings of Reading.Uptime.
+func (c *Clock) Observed(prefix string) (settings []Setting) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, r := range c.references {
+		if strings.HasPrefix(name, prefix) {
+			settings = append(settings, r.Setting)
+		}
+	}
+	return settings
+}
+
+// Majority returns a setting with which more than half of the clocks agree, and at least two. It reorders clocks.
+func Majority(clocks []Setting) (median Setting, ok bool) {
+	if len(clocks) < 2 {
+		return Setting{}, false
+	}
+	slices.SortFunc(clocks, func(a, b Setting) int { return cmp.Compare(a.Zero, b.Zero) })
+	median, agreeing := clocks[len(clocks)/2], 0
+	for _, s := range clocks {
+		if s.AheadOf(median).Abs() < Tolerance {
+			agreeing++
+		}
+	}
+	return median, 2*agreeing > len(clocks)
 }
 
 func (c *Clock) askKernelLocked(now time.Duration) {

@@ -62,7 +62,7 @@ const (
 
 // Frames of both sides from revision 1 on. They follow Join.
 const (
-	// Limits has the sender's deletion.Limits as JSON.
+	// Limits has the sender's deletion.Limits as JSON. A master adds the clocks of its other slaves.
 	Limits Type = iota + 20
 	// Profile has the settings that the replicas should share, as JSON. It precedes the first Limits.
 	Profile
