@@ -7,6 +7,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -41,7 +42,10 @@ func limiterOf(table *fleet.Table, c *remoting.Conn) *fleet.Limiter {
 }
 
 // edgeHandlers serve requests 7304 to 7306 (docs/reference/protocol.md, "Edge reports").
-type edgeHandlers struct{ table *fleet.Table }
+type edgeHandlers struct {
+	table *fleet.Table
+	clock *clock.Clock
+}
 
 func (h edgeHandlers) routes() remoting.Table {
 	return remoting.Table{
@@ -65,7 +69,9 @@ func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.
 	if err := h.table.Report(report, edgePeer(c, req)); err != nil {
 		return nil, protocol.Errorf(protocol.SystemError, "%v", err)
 	}
-	return limiterOf(h.table, c).Announce(handler.Success()), nil
+	resp := handler.Success()
+	resp.Body = fleet.TellTime(h.clock)
+	return limiterOf(h.table, c).Announce(resp), nil
 }
 
 func (h edgeHandlers) list(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {

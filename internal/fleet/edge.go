@@ -97,6 +97,9 @@ type Figures struct {
 
 	Remote Mode   `json:"remote,omitempty"`
 	Config Config `json:"config,omitzero"`
+
+	// ClockAhead is the size of its problem clock-wrong, negative if its clock is behind. It is 0 if unknown.
+	ClockAhead time.Duration `json:"clock_ahead_ns,omitempty"`
 }
 
 // SetProblems sets Status, Problem and OtherProblems. It sorts the list.

@@ -39,6 +39,7 @@ const (
 	codeRolledBack    = "rolled-back"
 	codeBudgetLow     = "budget-low"
 	codeDeadLetters   = "dead-letters" // also an edge's own
+	codeClockWrong    = "clock-wrong"  // only an edge's own
 )
 
 const (
@@ -97,6 +98,7 @@ var reasons = []Problem{
 	{"config-not-in-force", Warning, "Its new configuration is not in force", "'sluice status --edge ID' names the file to correct."},
 	{codeRolloutFailed, Warning, "Has failed the roll-out", "Correct the file and run 'sluice edge apply' again, or run 'sluice edge rollback'."},
 	{codeConfigUnknown, Warning, "Has an overlay that the core does not know", "The core may have been restored. See the overlay with 'sluice config show --edge ID', and apply its file again."},
+	{codeClockWrong, Warning, "Its clock is wrong", "Give the edge a time service. If all edges are off by the same time, check their upstream's clock."},
 	{"certificate-invalid", Warning, "A certificate is not valid", "Set the edge's clock, or renew the certificate."},
 	{"certificate-expiring", Warning, "A certificate expires soon", "Renew it; 'sluice status --edge ID' names the file."},
 	{"slave-disconnected", Warning, "Its replica is disconnected", "Start the replica, or read its status."},

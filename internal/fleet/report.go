@@ -73,7 +73,8 @@ func (r *Report) Append(b []byte) []byte {
 	if len(others) > maxCodeBytes { // keep whole codes
 		others = others[:max(strings.LastIndexByte(others[:maxCodeBytes+1], ' '), 0)]
 	}
-	return r.appendRemote(append(append(b, byte(len(others))), others...))
+	b = append(append(b, byte(len(others))), others...)
+	return r.appendClock(r.appendRemote(b))
 }
 
 // appendRemote takes one byte unless the edge has had an overlay.
@@ -139,6 +140,7 @@ func ParseReport(body []byte) (Report, error) {
 		r.Lost, r.LossMark, r.OtherProblems = d.number(maxCount), LossMark(d.number(maxLossMark)), d.text()
 	}
 	r.Remote, r.Config = d.remote()
+	r.ClockAhead = d.clockAhead(&r.Figures)
 	codes := r.Problem + strings.ReplaceAll(r.OtherProblems, " ", "")
 	if d.err == nil && (max(len(r.Problem), len(r.OtherProblems)) > maxCodeBytes || strings.ContainsFunc(codes, unprintable)) {
 		d.err = fmt.Errorf("a problem's code is at most %d printable ASCII characters", maxCodeBytes)

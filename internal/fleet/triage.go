@@ -165,6 +165,9 @@ func (f *Figures) Codes() []string { return strings.Fields(f.Problem + " " + f.O
 func (f *Figures) problems() (found []Problem) {
 	for _, code := range f.Codes() {
 		p := reasonFor(code)
+		if code == codeClockWrong && f.ClockAhead != 0 {
+			p = p.with(": %s", strings.TrimSuffix(FormatSkew(f.ClockAhead), " of"))
+		}
 		switch {
 		case f.Status == "ok":
 			p.Level = Notice

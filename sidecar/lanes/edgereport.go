@@ -99,7 +99,7 @@ func (s *Set) figures(to string) fleet.Figures {
 			worst = status.State
 		}
 	}
-	f.Forwarding = string(worst)
+	f.Forwarding, f.ClockAhead = string(worst), s.spool.Clock().Fault().Ahead
 	f.Gaps, f.DeadLetters = s.o.Losses()
 	if s.o.Report != nil {
 		problems, left := s.o.Report()

@@ -138,6 +138,7 @@ func load(o Options) (*Node, error) {
 	n.log = newLogger(o.Log, c.Log.Format, &n.logLevel)
 	n.identity = agent.NewIdentity(sidecarDir, n.log)
 	n.certs = certs.NewCache(n.log, n.retryUpstreams)
+	n.monitor.Health.Add(health.Process, health.Func(func() []health.Problem { return monitor.ClockProblems(n.clock) }))
 	n.monitor.Health.Add(health.Process, n.certs)
 	n.certs.SetUpstreams(c)
 	n.monitor.Health.Add(health.Process, health.Func(n.configProblems))

@@ -4,7 +4,7 @@
 // A Meter closes a connection whose requests go unanswered while no bytes move, and silence.go one on which
 // a downlink waits in vain.
 //
-// A Link's lock is a leaf. It is never held across a network call.
+// Under a Link's lock, only that of a clock is taken. It is never held across a network call.
 package link
 
 import (
@@ -60,6 +60,7 @@ type Link struct {
 	stopped error
 	hosts   configuredHosts
 	logins  logins
+	time    *serverTime // nil before ShareTime
 }
 
 // New returns a Link. It reads the proxy variables of the environment, and opens no connection.

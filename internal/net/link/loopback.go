@@ -29,6 +29,15 @@ func newConfiguredHosts(hosts []string) configuredHosts {
 	return all
 }
 
+func (h configuredHosts) includeThisOne() bool {
+	for _, at := range h {
+		if at == thisHost {
+			return true
+		}
+	}
+	return false
+}
+
 // locate records where a connection to address has led.
 func (l *Link) locate(address string, at location) {
 	host, _, _ := net.SplitHostPort(address)

@@ -45,7 +45,13 @@ func (c *Clock) Observe(name string, told time.Time, took time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.readLocked().Uptime
-	c.references[name] = reference{Setting{Zero: told.Add(took/2 - now).UnixMilli()}, now}
+	seen := Setting{Zero: told.Add(took/2 - now).UnixMilli()}
+	// Servers tell whole seconds, and the size of a Fault must not flicker with them.
+	if known, ok := c.references[name]; ok && seen.AheadOf(known.Setting).Abs() <= time.Second+took {
+		c.references[name] = reference{known.Setting, now}
+		return
+	}
+	c.references[name] = reference{seen, now}
 	c.judgeLocked(now)
 }
 

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -142,6 +143,7 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		if call.before != nil {
 			call.before(conn)
 		}
+		began := time.Now()
 		resp, err := c.exchange(ctx, conn, call)
 		if err == nil && resp.StatusCode == http.StatusUnauthorized {
 			conn.close() // the next attempt must dial, which the Link slows down
@@ -150,12 +152,20 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 		if sent++; err != nil {
 			return nil, sent, c.pool.explain(err)
 		}
+		c.noteDate(resp.Header, time.Since(began))
 		next, err := resp.Location()
 		keepsMethod := resp.StatusCode == http.StatusTemporaryRedirect || resp.StatusCode == http.StatusPermanentRedirect
 		if err != nil || !keepsMethod || !c.url.Has(next) || sent > maxRedirects {
 			return c.finish(call, resp, next), sent, nil
 		}
 		call.url, call.redirected = next, true
+	}
+}
+
+// noteDate gives the server's time to the Link, unless the response comes from a cache.
+func (c *client) noteDate(h http.Header, took time.Duration) {
+	if date, err := time.Parse(http.TimeFormat, h.Get("Date")); err == nil && h.Get("Age") == "" {
+		c.pool.link.NoteTime(date, took)
 	}
 }
 

@@ -42,6 +42,7 @@ func (c *natsConn) call(ctx context.Context, api string, request, result any) er
 	if err != nil {
 		return fmt.Errorf("cannot encode %s: %w", api, err)
 	}
+	began := time.Now()
 	m, err := c.exchange(ctx, subject, body)
 	if err != nil {
 		return err
@@ -57,6 +58,9 @@ func (c *natsConn) call(ctx context.Context, api string, request, result any) er
 	}
 	if err := json.Unmarshal(m.Data, result); err != nil {
 		return fmt.Errorf("cannot decode the response to %s: %w", api, err)
+	}
+	if info, ok := result.(*streamInfo); ok {
+		c.s.link.NoteTime(info.Time, time.Since(began))
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// emptyResponseBytes is the frame of a response without fields.
-	emptyResponseBytes = 29
+	// responseBytes is the frame of a response without fields.
+	responseBytes = 34
 	// maxReportPause bounds the back-off after rejections.
 	maxReportPause = 32 * time.Minute
 	// noReceiverPause is the time until a cluster that takes no reports is asked again, if its session lasts.
@@ -181,7 +181,7 @@ func (s *Driver) reportAsAny(ctx context.Context, report fleet.Report, link flee
 func (s *Driver) report(ctx context.Context, report fleet.Report, link fleet.Link) (bytes int, err error) {
 	report.Interval = 24 * time.Hour // no interval has a longer encoding
 	_, longest := s.reportRequest(&report)
-	report.Interval = link.Interval(longest + emptyResponseBytes)
+	report.Interval = link.Interval(longest + responseBytes)
 	if report.Backlog == 0 { // else the next call sends a report too
 		report.Interval = max(report.Interval, fleet.IdleInterval)
 	}
@@ -191,6 +191,7 @@ func (s *Driver) report(ctx context.Context, report fleet.Report, link fleet.Lin
 	}
 	session := broker.kept.Load()
 	req, bytes := s.reportRequest(&report)
+	began := time.Now()
 	resp, err := s.client.Call(ctx, s.reports.addr, req)
 	switch {
 	case errors.Is(err, remoting.ErrNotSent):
@@ -205,6 +206,7 @@ func (s *Driver) report(ctx context.Context, report fleet.Report, link fleet.Lin
 		session.reportedAt.Store(new(time.Now()))
 		s.reports.deliveredIn = session
 		s.noteRate(resp)
+		s.link.NoteTime(fleet.ToldTime(resp.Body), time.Since(began))
 	case code == protocol.RequestCodeNotSupported:
 		err = errNoReceiver
 	case forward.Forbidden(err), code == protocol.SystemError, code == protocol.InvalidParameter:
