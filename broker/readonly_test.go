@@ -150,7 +150,8 @@ func stateOf(t *testing.T, dir string) map[string][]byte {
 	state := map[string][]byte{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		name, _ := filepath.Rel(dir, path)
-		if err != nil || d.IsDir() || name == "checkpoint" || name == "ballast" || name == "manifest" || strings.HasPrefix(name, "cursors.json") || strings.HasSuffix(name, ".tmp") {
+		if err != nil || d.IsDir() || name == "checkpoint" || name == "ballast" || name == "manifest" ||
+			strings.HasPrefix(name, "cursors.json") || strings.HasPrefix(name, "clock.json") || strings.HasSuffix(name, ".tmp") {
 			return err
 		}
 		text, err := os.ReadFile(path)
