@@ -30,6 +30,7 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 			r := s.monitor.Snapshot()
 			return r.Health, r.Remaining()
 		},
+		Expiry:      s.streams,
 		Barrier:     s.topics.barrier,
 		Independent: s.topics.counts.keys.IsOriginQueue,
 		Ledger:      s.edge.Ledger,

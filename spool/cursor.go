@@ -53,6 +53,10 @@ func (q *Queue) GiveUp(before int64) {
 	q.inner().Hide(before)
 }
 
+// ShowFrom hides the messages before an offset until the next Open, and shows the later ones that were hidden. It moves
+// no cursor, and one that stays before the offset retains its messages.
+func (q *Queue) ShowFrom(offset int64) { q.inner().ShowFrom(offset) }
+
 // Cursor returns the cursor with that name in q, creating it at offset start if necessary. A new cursor
 // retains its messages at once, and becomes durable as a move does.
 func (s *Spool) Cursor(name string, q *Queue, start int64) (c *Cursor, err error) {

@@ -31,7 +31,7 @@ type Lane struct {
 const MaxCompared = 1 << 26
 
 const (
-	tracks     = 3
+	tracks     = 4
 	maxReplays = 1 << 18 // whose fingerprints are held
 )
 

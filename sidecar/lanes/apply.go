@@ -197,7 +197,7 @@ func (s *Set) quotaFile(name string) *state.File {
 
 func (s *Set) newScheduler(name string) *scheduler {
 	log := s.o.Logger.With("upstream", name)
-	sched := newScheduler(name, openLedger(s.quotaFile(name), time.Now().Unix(), log), s.deliveries(name), log)
+	sched := newScheduler(name, openLedger(s.quotaFile(name), s.spool.Clock(), log), s.deliveries(name), log)
 	if sched.deliveries != nil {
 		sched.deliveries.UseHistory(func(source forward.Source, from, to int64) (int64, bool) {
 			return s.firstSettled(name, source, from, to)

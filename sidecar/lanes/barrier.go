@@ -29,6 +29,8 @@ func (f *forwarder) allowedEnd(end int64) int64 {
 	switch {
 	case first >= end:
 		return end
+	case f.awaitsExpiry():
+		return first
 	case f.lane.needsWitness():
 		return min(end, max(f.barrier(), first+1))
 	}

@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"context"
 	"errors"
 	"math"
 	"time"
@@ -93,6 +94,33 @@ func (s *scheduler) enforceBudgetLocked(sender *sender) {
 		sender.Link.Resume()
 		sender.contact.due.Notify()
 		s.retryNowLocked()
+	}
+}
+
+// followClock saves the budgets and has them looked at again whenever the clock has been set, until ctx ends.
+func (s *Set) followClock(ctx context.Context) {
+	var known int64
+	for wake.Sleep(ctx, wake.Until(wake.IdleInterval)) {
+		zero := s.spool.Clock().Read().Best.Zero
+		if zero == known {
+			continue
+		}
+		known = zero
+		for _, sched := range s.plan.Load().schedulers {
+			sched.reviewBudget()
+		}
+	}
+}
+
+func (s *scheduler) reviewBudget() {
+	s.mu.Lock()
+	limited := s.limits.DailyBudget > 0
+	if limited {
+		s.setProfileLocked(s.profile)
+	}
+	s.mu.Unlock()
+	if limited {
+		s.quota.settle()
 	}
 }
 

@@ -32,12 +32,14 @@ const (
 // The cursor moves only past settled messages. So a crash sends again what was in flight, and what was
 // settled since the cursors were last saved or recorded (progress.go).
 type forwarder struct {
-	lane        *lane
-	queue       *spool.Queue
-	woken       atomic.Bool
-	interrupted atomic.Bool              // by a start, a reload, a rewind or a fail-over; see demand
-	shown       atomic.Pointer[snapshot] // nil if there is nothing unusual to show
-	via         atomic.Pointer[entry]    // that got the last acknowledgement; nil without an activity
+	lane            *lane
+	queue           *spool.Queue
+	woken           atomic.Bool
+	interrupted     atomic.Bool              // by a start, a reload, a rewind or a fail-over; see demand
+	revivalStuck    atomic.Bool              // see noteRevival
+	revivalReported atomic.Int64             // the sequence before which reportRevived has been done
+	shown           atomic.Pointer[snapshot] // nil if there is nothing unusual to show
+	via             atomic.Pointer[entry]    // that got the last acknowledgement; nil without an activity
 
 	due, dueBytes atomic.Int64 // the queue's end and Tail.Bytes at the last markDue
 

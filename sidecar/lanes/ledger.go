@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/storage/state"
 )
 
@@ -13,23 +14,23 @@ const (
 	day = 24 * time.Hour
 	// The file is written ahead of the traffic, by this part of the budget at a time.
 	budgetSteps = 100
-	// earliestTrueClock is the year 2000 in Unix seconds. A clock before it has not been set.
-	earliestTrueClock = 946684800
 )
 
 // A ledger keeps across restarts what a link has used of its daily budgets, and which profile
 // an operator chose. The file never says less than was used, so a power cut costs at most a
-// step of the budget and gives nothing back. A day is 24 hours of the monotonic clock; the wall
-// clock only tells when the first one began and how long the process was down.
+// step of the budget and gives nothing back. A day lasts 24 hours by clock.Age.Apparent. A step of the
+// clock can only end one that began in an earlier boot, so it renews the budget at most once.
 type ledger struct {
-	log *slog.Logger
+	log   *slog.Logger
+	clock *clock.Clock
 
 	saving sync.Mutex // taken before mu
 	file   *state.File
 	failed time.Time // when a save last did
 
 	mu      sync.Mutex
-	began   time.Time        // of this day
+	watch   *clock.Stopwatch // started on this day
+	lead    time.Duration    // the age of the day when watch showed 0
 	used    map[string]int64 // by profile
 	covered map[string]int64 // what the file says
 	choice  choice
@@ -47,35 +48,44 @@ type page struct {
 	Used    map[string]int64 `json:"used"`
 	Elapsed int64            `json:"day_seconds"`
 	Wall    int64            `json:"saved_at"` // Unix seconds
+
+	// Without these, which earlier releases do not write, Elapsed and Wall tell the age of the day.
+	Watch clock.State   `json:"watch,omitzero"`
+	Lead  time.Duration `json:"lead,omitempty"`
 }
 
-// openLedger takes the wall clock in Unix seconds.
-func openLedger(file *state.File, wall int64, log *slog.Logger) *ledger {
+func openLedger(file *state.File, c *clock.Clock, log *slog.Logger) *ledger {
 	p, err := state.LoadValue[page](file)
 	if err != nil {
 		log.Error("what was used of the daily budget is not known", "err", err)
 	}
-	const seconds = int64(day / time.Second)
-	switch {
-	case p.Used == nil:
-		p.Used, p.Elapsed = map[string]int64{}, max(wall, 0)%seconds
-	case p.Wall >= earliestTrueClock && wall > p.Wall:
-		p.Elapsed += wall - p.Wall
+	d := &ledger{log: log, clock: c, file: file, choice: p.choice, used: p.Used, covered: maps.Clone(p.Used)}
+	if p.Used == nil {
+		d.used = map[string]int64{}
+		now := c.Read().BestTime().Truncate(time.Second)
+		d.beginDayLocked(now.Sub(now.Truncate(day)))
+		return d
 	}
-	if p.Elapsed >= seconds {
-		clear(p.Used)
+	if len(p.Watch.Boots) == 0 {
+		p.Watch.Boots = []clock.Period{{Setting: clock.Setting{Zero: p.Wall * 1000}}}
+		p.Lead = time.Duration(p.Elapsed) * time.Second
 	}
-	return &ledger{log: log, file: file, choice: p.choice, used: p.Used, covered: maps.Clone(p.Used),
-		began: time.Now().Add(-time.Duration(p.Elapsed%seconds) * time.Second)}
+	d.watch, d.lead = clock.NewStopwatch(c, p.Watch), p.Lead
+	return d
+}
+
+func (d *ledger) beginDayLocked(age time.Duration) {
+	d.watch = clock.NewStopwatch(d.clock, clock.State{})
+	d.lead = age - d.watch.Now()
+	clear(d.used)
+	clear(d.covered)
 }
 
 // turnLocked begins a new day when it is time, and returns how old the day is.
 func (d *ledger) turnLocked() time.Duration {
-	age := time.Since(d.began)
+	age := d.lead + d.watch.Since(0).Apparent
 	if age >= day {
-		d.began = d.began.Add(age.Truncate(day))
-		clear(d.used)
-		clear(d.covered)
+		d.beginDayLocked(age % day)
 	}
 	return age % day
 }
@@ -141,7 +151,7 @@ func (d *ledger) page() page {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	age := d.turnLocked()
-	return page{d.choice, maps.Clone(d.used), int64(age / time.Second), time.Now().Unix()}
+	return page{d.choice, maps.Clone(d.used), int64(age / time.Second), d.clock.Read().BestTime().Unix(), d.watch.State(), d.lead}
 }
 
 // write is called with saving held.
@@ -153,7 +163,7 @@ func (d *ledger) write(p page) bool {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if int64(d.turnLocked()/time.Second) >= p.Elapsed { // else it is yesterday's page
+	if int64(d.turnLocked()/time.Second) >= p.Elapsed && d.lead == p.Lead { // else it is yesterday's page
 		d.covered = p.Used
 	}
 	return true

@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -137,8 +139,33 @@ func TestAWrongClockGivesNoBudgetBack(t *testing.T) {
 		simulate(t, func(t *testing.T, s *site) {
 			file := state.NewFileWithDir(s.fs, filepath.Join(s.dir, "link.json"), nil)
 			s.must(file.Save(state.JSON(page{Used: map[string]int64{"p": 7}, Elapsed: 3600, Wall: c.saved})))
-			used, _ := openLedger(file, c.opened, slog.New(slog.DiscardHandler)).today("p")
+			wall := clock.New(clock.Options{Wall: func() time.Time { return time.Unix(c.opened, 0) }})
+			used, _ := openLedger(file, wall, slog.New(slog.DiscardHandler)).today("p")
 			want(t, fmt.Sprint(c), used, c.used)
 		})
 	}
+}
+
+func TestOnlyTheFirstStepAfterABootRenewsABudget(t *testing.T) {
+	simulate(t, func(t *testing.T, s *site) {
+		var host hostclock.Host
+		open := func(c *clock.Clock) *ledger {
+			return openLedger(state.NewFileWithDir(s.fs, filepath.Join(s.dir, "link.json"), nil), c, slog.New(slog.DiscardHandler))
+		}
+		step := func(d *ledger, ahead time.Duration, wantUsed int64) {
+			d.add("p", 1)
+			d.cover("p", 0)
+			host.Set(ahead)
+			used, _ := d.today("p")
+			want(t, fmt.Sprint("used after a step to ", ahead), used, wantUsed)
+			d.settle()
+		}
+		step(open(host.Boot()), 3*day, 1)
+		d := open(host.Boot())
+		step(d, 3*day, 2)
+		step(d, 6*day, 0)
+		step(d, 0, 1)
+		step(d, 9*day, 2)
+		step(open(host.Restart()), 12*day, 3)
+	})
 }

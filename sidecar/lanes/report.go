@@ -166,6 +166,11 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 			bytes, oldest := l.set.measure(shown.cursor, backlog)
 			s.Backlog, s.BacklogBytes, s.OldestAge = s.Backlog+backlog, s.BacklogBytes+bytes, max(s.OldestAge, oldest)
 		}
+		for _, due := range l.set.revived(l.upstream, f.queue) {
+			all, bytes, oldest := l.set.o.Streams.Backlog(f.queue, due.From)
+			n := due.To - due.From
+			s.Backlog, s.BacklogBytes, s.OldestAge = s.Backlog+n, s.BacklogBytes+bytes/max(all, 1)*n, max(s.OldestAge, oldest)
+		}
 		c := condition{state: Online}
 		if since, stuck := overdue[f]; stuck {
 			c = condition{Stalled, since, "no acknowledgement, and the attempt does not end"}

@@ -17,19 +17,38 @@ import (
 // upstream.Sender.Send returns. The lane renames and transforms them, and they are scheduled as live
 // data. It must not be called twice at once for one upstream and queue.
 func (s *Set) Resend(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
-	return s.resend(ctx, name, letters, false)
+	return outcome(s.resend(ctx, name, letters, resendOptions{track: replayTrack}))
 }
 
 // SendHeld is Resend for messages that have waited behind a blocked key or for their due time. No upstream has refused them,
 // so they are rejected only if other messages get through.
 func (s *Set) SendHeld(ctx context.Context, name string, ms []message.Message) (accepted int, err error) {
-	return s.resend(ctx, name, ms, true)
+	return outcome(s.resend(ctx, name, ms, resendOptions{track: replayTrack, unrefused: true}))
 }
 
-func (s *Set) resend(ctx context.Context, name string, letters []message.Message, unrefused bool) (accepted int, err error) {
-	var r forward.Result
+// resendOptions say how messages go that are not read at a cursor.
+type resendOptions struct {
+	track     int
+	unrefused bool
+	wanted    func() bool // may be nil; asked when a batch has its permit
+}
+
+var errNotWanted = errors.New("the messages are no longer to be sent")
+
+func outcome(r forward.Result) (accepted int, err error) {
+	rejected := forward.Rejection(r.Err)
+	if rejected != nil {
+		return r.Accepted, (*upstream.RejectedError)(rejected)
+	}
+	return r.Accepted, r.Err
+}
+
+// resend returns the result of the last batch, with the accepted messages of all.
+func (s *Set) resend(ctx context.Context, name string, letters []message.Message, o resendOptions) (r forward.Result) {
+	var accepted int
+	var err error
 	for restarts := 0; accepted < len(letters) && err == nil; {
-		r = s.resendBatch(ctx, name, letters[accepted:], unrefused, r.Probe)
+		r = s.resendBatch(ctx, name, letters[accepted:], o, r.Probe)
 		accepted, err = accepted+r.Accepted, r.Err
 		switch {
 		case r.Blocked != nil && r.Blocked.OthersPass:
@@ -41,13 +60,11 @@ func (s *Set) resend(ctx context.Context, name string, letters []message.Message
 			restarts, err = restarts+1, nil
 		}
 	}
-	if rejected := forward.Rejection(err); rejected != nil {
-		return accepted, (*upstream.RejectedError)(rejected)
-	}
-	return accepted, err
+	r.Accepted, r.Err = accepted, err
+	return r
 }
 
-func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Message, unrefused, probe bool) (result forward.Result) {
+func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Message, o resendOptions, probe bool) (result forward.Result) {
 	topic := letters[0].Topic
 	r, policy := s.plan.Load().route(name, topic), s.o.Policy(topic)
 	if r == nil {
@@ -57,6 +74,11 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 	}
 	sent := s.withPermit(ctx, r, demand{class: classOf(policy), live: true}, func(t *transmission) {
 		defer context.AfterFunc(ctx, t.cancel)()
+		if o.wanted != nil && !o.wanted() {
+			t.weigh(0, 0)
+			result.Err = errNotWanted
+			return
+		}
 		if probe {
 			t.limit.Messages, t.limit.Bytes, t.looksAhead = probeReach, probeReachBytes, true
 		}
@@ -71,8 +93,8 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		}
 		t.outgoing = len(b.out)
 		t.weigh(b.bytes, b.bytes)
-		batch := r.batch(t.entry.source(name, topic, letters[0].QueueID, replayTrack), policy, b.out)
-		batch.Unrefused, batch.Probe = unrefused, probe
+		batch := r.batch(t.entry.source(name, topic, letters[0].QueueID, o.track), policy, b.out)
+		batch.Unrefused, batch.Probe = o.unrefused, probe
 		batch.KeepKeyOrder = batch.KeepKeyOrder || policy.Order == streams.LatestWins
 		result = t.start(batch).Wait()
 		t.complete(result)

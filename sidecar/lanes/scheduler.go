@@ -26,6 +26,7 @@ type scheduler struct {
 	growing    atomic.Pointer[[]growingBacklog]
 	tick       tick
 	changed    wake.Signal // wakes run
+	reviving   atomic.Bool // sendAllRevived runs
 	running    bool        // guarded by Set.mu
 
 	mu            sync.Mutex

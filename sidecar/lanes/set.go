@@ -60,6 +60,8 @@ type Options struct {
 	CopyAt func(logOffset int64) uint64
 	// GaveUp is streams.Table.GaveUp. Without it, a message that was given up just before a crash can look lost.
 	GaveUp func(upstream string, m *message.Message) bool
+	// Expiry holds back messages that may have expired, and brings back those that a wrong clock has expired.
+	Expiry Expiry
 	// DelayLevels apply to records that still have a delay level; nil means RocketMQ's.
 	DelayLevels message.DelayLevels
 	// Defer durably keeps a delayed message that an upstream cannot hold, and sends it when it is due.
@@ -139,6 +141,8 @@ func (s *Set) Run(ctx context.Context) error {
 	}
 	group.Go(func() error { s.maintain(ctx); return nil })
 	group.Go(func() error { s.watchTrends(ctx); return nil })
+	group.Go(func() error { s.runRevivals(ctx); return nil })
+	group.Go(func() error { s.followClock(ctx); return nil })
 	hourly := time.NewTicker(time.Hour)
 	defer hourly.Stop()
 	for ctx.Err() == nil {

@@ -13,6 +13,7 @@ const (
 	mainTrack = iota
 	liveTrack
 	replayTrack
+	revivedTrack
 )
 
 const (

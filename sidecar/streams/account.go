@@ -141,9 +141,11 @@ func (t *Table) survey(a *account) error {
 	a.followTailLocked()
 	was, counted, end, exact, first, mean := a.head, a.counted, a.tail.Next, a.exact, a.first, a.mean
 	t.mu.Unlock()
-	head := end
+	head, read := end, false
 	for _, c := range cursors {
-		head = min(head, max(c.Offset(), q.Min()))
+		if !retainsSuspended(c) {
+			head, read = min(head, max(c.Offset(), q.Min())), true
+		}
 	}
 
 	var passed int64
@@ -167,7 +169,7 @@ func (t *Table) survey(a *account) error {
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	a.head, a.counted, a.exact, a.first, a.mean, a.read = head, max(counted, head), a.exact-passed, first, mean, len(cursors) > 0
+	a.head, a.counted, a.exact, a.first, a.mean, a.read = head, max(counted, head), a.exact-passed, first, mean, read
 	a.bookLocked()
 	if head != was {
 		a.acks.notify()

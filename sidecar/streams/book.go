@@ -28,6 +28,9 @@ type book struct {
 	Draining  []Policy                   `json:"draining,omitempty"` // their Topics are names, not patterns
 	// Buffering has the topic of each input whose messages wait in memory. It is replaced, never changed.
 	Buffering map[string]string `json:"buffering,omitempty"`
+
+	Suspended    map[string]map[int32]suspensions `json:"suspended,omitempty"`
+	NextSequence int64                            `json:"next_sequence,omitempty"` // see Suspension
 }
 
 // A floor says that the messages of a queue before an offset are given up. It counts only while the
@@ -40,6 +43,7 @@ type floor struct {
 func (b *book) clone() *book {
 	c := *b
 	c.Gaps, c.Lost, c.Floors = slices.Clone(b.Gaps), cloneTables(b.Lost), cloneTables(b.Floors)
+	c.Suspended = cloneTables(b.Suspended)
 	return &c
 }
 

@@ -31,7 +31,10 @@ const cutAtOnce = 1 << 20
 //	acknowledgements saved     the same
 //	gaps and floors written    the gaps; a start moves the cursors to the floors
 //	cursors moved              the same; the spool deletes only what they have durably passed
-func (t *Table) giveUp(c cut, cause Cause) error {
+func (t *Table) giveUp(c cut, cause Cause) error { return t.giveUpOrSuspend(c, cause, 0) }
+
+// giveUpOrSuspend is giveUp. With a ttl, it writes a Suspension together with each gap.
+func (t *Table) giveUpOrSuspend(c cut, cause Cause, ttl time.Duration) error {
 	gaps := t.gapsOf(c, cause)
 	if len(gaps) == 0 {
 		return nil
@@ -46,6 +49,9 @@ func (t *Table) giveUp(c cut, cause Cause) error {
 	err := t.ledger.write(func(b *book) {
 		for _, g := range gaps {
 			t.record(b, g)
+			if ttl > 0 {
+				b.suspend(g, ttl)
+			}
 		}
 		for a, to := range c {
 			if _, last, err := t.spool.Measure(a.queue, to-1, to); err == nil && to > b.floor(a.queue).Offset {
@@ -60,7 +66,7 @@ func (t *Table) giveUp(c cut, cause Cause) error {
 		t.log.Warn("messages are given up; 'sluice gaps' says which", "stream", gaps[0].Stream, "cause", cause)
 	}
 	for a, to := range c {
-		a.queue.GiveUp(to)
+		t.passFloor(a.queue, to)
 		_ = t.survey(a) // the keeper tries again, and reports
 	}
 	t.creditArrivals()
@@ -116,11 +122,14 @@ func (t *Table) restoreFloors() {
 					continue
 				}
 				if _, last, err := t.spool.Measure(q, f.Offset-1, f.Offset); err == nil && last == f.Last {
-					q.GiveUp(f.Offset)
+					t.passFloor(q, f.Offset)
 					continue
 				}
 			}
 			delete(floors, id)
+			if b.Suspended != nil {
+				b.setSuspended(topic, id, nil)
+			}
 			t.ledger.unsaved = true
 		}
 		if len(floors) == 0 {
@@ -158,6 +167,7 @@ func (t *Table) DeleteTopic(topic string, remove func() error) error {
 			b.Gaps[i].Former = b.Gaps[i].Former || b.Gaps[i].Topic == topic
 		}
 		delete(b.Floors, topic)
+		delete(b.Suspended, topic)
 	})
 	return remove()
 }

@@ -11,5 +11,6 @@
 //
 // Every append of a sidecar passes Table, its broker.Gate: it creates the cursors of a new queue, reserves space
 // in the stream, appends, and replaces the reservation by the queue's Tail. All drops go through Table.giveUp,
-// which saves the gap before it moves the cursors.
+// which saves the gap before it moves the cursors. Messages that have expired only by a clock that is not confirmed
+// also get a Suspension, by which the drop can be taken back.
 package streams

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/sched/clock"
 )
 
 // An Effect is what a change of settings does to messages that are held.
@@ -26,7 +28,7 @@ func (e Effect) String() string {
 // A load is what a stream would hold.
 type load struct {
 	amount
-	oldest  time.Duration
+	oldest  clock.Age
 	changed bool // it gets messages or another policy
 }
 
@@ -44,8 +46,9 @@ func (t *Table) Effects(s Settings) []Effect {
 		}
 		i := match(policies, a.queue.Topic())
 		if t.fateLocked(a, s, &policies[i], sums) {
-			l := loads[i]
-			loads[i] = load{l.plus(a.held), max(l.oldest, t.Age(a.first).Certain), l.changed || !reflect.DeepEqual(a.stream.Policy(), &policies[i])}
+			l, age := loads[i], t.Age(a.first)
+			age = clock.Age{Certain: max(age.Certain, l.oldest.Certain), Apparent: max(age.Apparent, l.oldest.Apparent)}
+			loads[i] = load{l.plus(a.held), age, l.changed || !reflect.DeepEqual(a.stream.Policy(), &policies[i])}
 		}
 	}
 	t.mu.Unlock()
@@ -98,12 +101,12 @@ func (t *Table) fateLocked(a *account, s Settings, next *Policy, sums map[Effect
 
 func (l load) under(p *Policy) Effect {
 	e := Effect{Stream: p.Name, What: "are kept under its new settings"}
-	switch lifetime, _ := p.lifetime(); {
+	switch lifetime, cause := p.lifetime(); {
 	case !p.fits(l.amount) && p.WhenFull == DropOldest:
 		e.What, e.Loses = "are over its limits: the oldest are dropped", true
-	case lifetime > 0 && l.oldest >= lifetime:
-		e.What, e.Loses = fmt.Sprintf("have waited up to %v: those older than %v are dropped", l.oldest.Round(time.Second), lifetime), true
-	case !p.fits(l.amount) || p.MaxAge > 0 && l.oldest >= p.MaxAge:
+	case lifetime > 0 && cause.counted(l.oldest) >= lifetime:
+		e.What, e.Loses = fmt.Sprintf("have waited up to %v: those older than %v are dropped", cause.counted(l.oldest).Round(time.Second), lifetime), true
+	case !p.fits(l.amount) || p.MaxAge > 0 && l.oldest.Certain >= p.MaxAge:
 		e.What = "are over its limits: they are kept, and it is full until they are delivered"
 	}
 	return e

@@ -12,7 +12,7 @@ import (
 func groupCursors(q *spool.Queue) iter.Seq2[string, *spool.Cursor] {
 	return func(yield func(string, *spool.Cursor) bool) {
 		for _, c := range q.Cursors() {
-			if group, ok := strings.CutPrefix(c.Name(), GroupCursor); ok && !yield(group, c) {
+			if group, ok := strings.CutPrefix(c.Name(), GroupCursor); ok && !retainsSuspended(c) && !yield(group, c) {
 				return
 			}
 		}

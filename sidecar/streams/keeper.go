@@ -91,9 +91,10 @@ func (t *Table) round() time.Duration {
 	skipsDue := t.noteSkips(saveSkipsEvery)
 	err := t.takeStock()
 	t.creditArrivals()
-	oldest := t.noteAges()
+	oldest, expiryErr := t.expireAll()
+	err = cmp.Or(err, expiryErr)
 	for _, s := range t.layout.Load().streams {
-		err = cmp.Or(err, t.expire(s), t.trim(s))
+		err = cmp.Or(err, t.trim(s))
 	}
 	err = cmp.Or(err, t.retireDrained(), t.ledger.flush())
 	if t.started {
@@ -108,6 +109,9 @@ func (t *Table) round() time.Duration {
 	}
 	t.trouble = err
 	next := cmp.Or(skipsDue, time.Hour)
+	if t.retaining { // nothing announces a step of the clock
+		next = min(next, wake.Until(wake.IdleInterval))
+	}
 	for _, s := range t.layout.Load().streams {
 		if s.room.c != nil && len(s.Policy().RetainFor) > 0 {
 			s.room.raise() // who still waits asks for another signal
@@ -152,28 +156,6 @@ func (t *Table) noteAges() (longest time.Duration) {
 		longest = max(longest, s.oldest.Certain)
 	}
 	return longest
-}
-
-// lifetime is the residence time at which messages are given up, 0 for none.
-func (p *Policy) lifetime() (time.Duration, Cause) {
-	if p.WhenFull == DropOldest && p.MaxAge > 0 {
-		return p.MaxAge, TooOld
-	}
-	return p.TTL, Expired
-}
-
-func (t *Table) expire(s *Stream) error {
-	lifetime, cause := s.Policy().lifetime()
-	t.mu.Lock()
-	oldest := s.oldest
-	t.mu.Unlock()
-	if lifetime == 0 || oldest.Certain < lifetime {
-		return nil
-	}
-	lifetime = t.agreed(s).lifetime
-	before := t.timeline.Before(func(age clock.Age) bool { return age.Certain >= lifetime })
-	c, err := t.oldest(s.is, func(next int64, _ amount) bool { return next < before })
-	return cmp.Or(t.giveUp(c, cause), err)
 }
 
 func (s *Stream) is(other *Stream) bool { return s == other }

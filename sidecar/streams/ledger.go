@@ -39,7 +39,8 @@ func (l *ledger) write(change func(*book)) error {
 	b := l.read().clone()
 	change(b)
 	err := l.file.Save(state.JSON(b))
-	for _, shrink := range []func(){func() { b.forget(0) }, b.condense} {
+	endSuspensions := func() { b.endSuspensions(func(_ string, s Suspension) bool { return !s.due() }) }
+	for _, shrink := range []func(){func() { b.forget(0) }, b.condense, endSuspensions} {
 		if segment.NoSpace(err) {
 			shrink()
 			err = l.file.Save(state.JSON(b))

@@ -32,7 +32,7 @@ func (t *Table) expendable() (bytes int64, first func(*Stream) bool) {
 // send may be of any stream: else those that drop their oldest would keep the store full for all others.
 func (t *Table) makeRoom(ctx context.Context, began time.Time) bool {
 	drops := func(s *Stream) bool { return s.Policy().WhenFull == DropOldest }
-	if time.Since(began) >= defaultWait || !slices.ContainsFunc(t.layout.Load().streams, drops) {
+	if time.Since(began) >= defaultWait || !slices.ContainsFunc(t.layout.Load().streams, drops) && !t.hasSheddable() {
 		return false
 	}
 	ctx, cancel := context.WithDeadline(ctx, began.Add(defaultWait))
@@ -44,7 +44,7 @@ func (t *Table) makeRoom(ctx context.Context, began time.Time) bool {
 // shedAhead makes room before a send has to wait for it, where that is sure to help.
 func (t *Table) shedAhead(ctx context.Context) {
 	if lack := t.spool.Shortage(); lack > 0 {
-		if bytes, _ := t.expendable(); bytes >= lack {
+		if bytes, _ := t.expendable(); bytes >= lack || t.hasSheddable() {
 			t.shed(ctx, 1)
 		}
 	}
@@ -75,6 +75,9 @@ func (t *Table) shed(ctx context.Context, part int64) bool {
 func (t *Table) giveUpFor(lack, part int64) bool {
 	t.work.Lock()
 	defer t.work.Unlock()
+	if t.shedSuspended() {
+		return true
+	}
 	_ = t.takeStock() // the keeper reports it
 	bytes, first := t.expendable()
 	if bytes < lack/part {

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -61,14 +62,18 @@ type Table struct {
 	timeline   *residence
 	wake       wake.Signal // of the keeper
 	traffic    wake.Signal // like wake, for a round that can wait for up to roundEvery
+	revivals   wake.Signal
+	opened     time.Time
+	expiredBy  atomic.Pointer[clock.Setting] // for which all lifetimes were last applied
 	stopped    chan struct{}
 	shedding   chan struct{} // a lock, before work, of who makes room in the store
 	heard      atomic.Bool   // an upstream has acknowledged something since a gap was opened
 	skips      pendingSkips
 
-	work    sync.Mutex // held to give messages up, and to change the ledger or the layout
-	ledger  *ledger
-	started bool // the round of Attach is over, which must not wait for replicas to save the timeline
+	work      sync.Mutex // held to give messages up, and to change the ledger or the layout
+	ledger    *ledger
+	retaining bool // a queue may have a suspendedCursor
+	started   bool // the round of Attach is over, which must not wait for replicas to save the timeline
 
 	fence sync.RWMutex // appends share it; the deletion of a topic has it alone
 
@@ -94,7 +99,7 @@ func New(o Options) (*Table, error) {
 		o: o, spool: o.Spool, log: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
 		storeBytes: cmp.Or(stats.MaxBytes, max(stats.DiskTotal, 1<<30)),
 		accounts:   map[*spool.Queue]*account{}, wake: wake.NewSignal(), stopped: make(chan struct{}),
-		shedding: make(chan struct{}, 1), traffic: wake.NewSignal(),
+		shedding: make(chan struct{}, 1), traffic: wake.NewSignal(), revivals: wake.NewSignal(), opened: time.Now(), retaining: true,
 	}
 	t.maxBytes = t.storeBytes
 	if o.Spool.Limits().Compresses { // it holds more than its size, and says when it is full

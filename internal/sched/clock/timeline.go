@@ -112,6 +112,18 @@ func (l *Timeline) before(old func(at time.Duration) bool) (offset int64) {
 	return 0
 }
 
+// BootOffset returns the log offset before which all records are from earlier boots. Only their ages depend on the wall clock.
+func (l *Timeline) BootOffset() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	boots := l.watch.State().Boots
+	i := sort.Search(len(l.marks), func(i int) bool { return l.marks[i].At >= boots[len(boots)-1].From })
+	if i == 0 {
+		return 0
+	}
+	return l.marks[i-1].End
+}
+
 // State marks the log's end, and returns what to save.
 func (l *Timeline) State(end int64) TimelineState {
 	l.mu.Lock()

@@ -57,6 +57,13 @@ func (q *Queue) Max() int64 { return q.max.Load() }
 // Deletions returns how often the topic has been deleted since Open.
 func (q *Queue) Deletions() int64 { return q.topic.deletions.Load() }
 
+// ShowFrom is Hide, and also makes the hidden messages from the offset on readable again.
+func (q *Queue) ShowFrom(offset int64) {
+	if q.floor.Swap(offset) != offset {
+		q.Wake()
+	}
+}
+
 // Hide makes the messages before an offset unreadable until the next Open.
 func (q *Queue) Hide(before int64) {
 	if before > q.Min() {

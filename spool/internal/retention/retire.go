@@ -99,7 +99,7 @@ func (m *Manager) cursorWithin(from, to int64) string {
 	for _, c := range m.queues.Cursors().Retaining() {
 		at, q := c.RetainsFrom(), c.Queue()
 		oldest := q.Min()
-		if m.follower() { // what it hides, the leader may not
+		if m.follower() || c.Offset() < oldest { // the leader may not hide them, or the cursor has stayed for them
 			oldest = q.StoredMin()
 		}
 		first, err := m.queues.FirstAtOrAfter(q, max(at, oldest), from)
