@@ -43,7 +43,7 @@ const nobody = -1
 
 // check asks about open transactions that are due, and returns the oldest one.
 func (c *Coordinator) check(ctx context.Context) (oldest int64) {
-	now := c.clock()
+	now := c.now()
 	edge := c.edge(now)
 	due, oldest := c.table.pick(now, edge, picked)
 	clear(c.checks.groups)
@@ -93,7 +93,7 @@ func (c *Coordinator) edge(now uint32) int64 {
 
 // later puts a question off that there is nobody for.
 func (c *Coordinator) later(u unit) {
-	u.due = c.clock() + uint32(c.Limits().CheckInterval.Seconds())
+	u = u.dueAt(c.now() + uint32(c.Limits().CheckInterval.Seconds()))
 	c.table.postpone(u, false)
 }
 
@@ -119,7 +119,7 @@ func (c *Coordinator) checkOne(u unit) {
 	c.checks.groups[u.group]++
 	c.counters.asked.Add(1)
 	u = u.checked()
-	u.due = c.clock() + uint32(c.Limits().CheckInterval.Seconds())
+	u = u.dueAt(c.now() + uint32(c.Limits().CheckInterval.Seconds()))
 	c.table.postpone(u, true)
 }
 
@@ -175,7 +175,7 @@ func (c *Coordinator) keep(u unit) {
 		return
 	}
 	to := moved
-	if age := int64(c.clock())*1000 - half.BornTimestamp; age > longestOpen.Milliseconds() {
+	if u.ageAt(c.now()) > int64(longestOpen.Seconds()) {
 		to = givenUp
 	}
 	c.remove(u, &half, to)

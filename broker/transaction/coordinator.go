@@ -101,7 +101,7 @@ func (o *Options) setDefaults() {
 // A Coordinator ends transactions, and asks producers about those that they left open.
 type Coordinator struct {
 	o        Options
-	opened   time.Time
+	zero     uint32 // the table's time when the monotonic clock showed 0
 	limits   atomic.Pointer[Limits]
 	table    *table
 	wanted   atomic.Int64 // log offset before which open half messages are to be stored anew
@@ -150,9 +150,10 @@ func Open(o Options) (*Coordinator, error) {
 		return nil, fmt.Errorf("make the directory of transactions: %w", err)
 	}
 	c := &Coordinator{
-		o: o, opened: o.Now(), table: newTable(), progress: progress{files: newFiles(&o)}, checks: newChecks(),
+		o: o, table: newTable(), progress: progress{files: newFiles(&o)}, checks: newChecks(),
 		halves: o.Spool.Queue(message.TopicTransactionHalf, 0), ops: o.Spool.Queue(message.TopicTransactionOp, 0),
 	}
+	c.zero = seconds(o.Spool.Clock().Now()) - c.uptime()
 	c.SetLimits(o.Limits)
 	if err := c.recover(); err != nil {
 		return nil, fmt.Errorf("recover transactions: %w", err)
@@ -169,9 +170,6 @@ func (c *Coordinator) SetLimits(l Limits) {
 	l = l.WithDefaults()
 	c.limits.Store(&l)
 }
-
-// clock is the time in s since 1970, as of Open and of a clock that is not set since.
-func (c *Coordinator) clock() uint32 { return seconds(c.opened.Add(c.o.Now().Sub(c.opened))) }
 
 // tick is the time between two rounds.
 const tick = time.Second

@@ -31,6 +31,7 @@ type files struct {
 	redoBytes  int64
 	tableBytes int64
 	generation uint32
+	savedAt    saveTime // of the last mark that was loaded, or for the next one
 	// stale says that the redo log lacks something, or that there is no table: the next
 	// save has to be whole.
 	stale bool
@@ -70,7 +71,7 @@ func (f *files) load(add func(unit)) (read int64, ok bool, err error) {
 				break
 			}
 			if u.state == mark {
-				read = u.offset
+				read, f.savedAt = u.offset, u.saveTime()
 			} else {
 				add(u)
 			}
@@ -141,7 +142,7 @@ func (f *files) encode(units []unit, read int64) {
 	for _, u := range units {
 		f.buf = u.append(f.buf, f.generation)
 	}
-	f.buf = unit{offset: read, state: mark}.append(f.buf, f.generation)
+	f.buf = f.savedAt.mark(read).append(f.buf, f.generation)
 }
 
 func (f *files) close() error {

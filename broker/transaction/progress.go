@@ -100,6 +100,7 @@ func (c *Coordinator) note(oldest int64) *note {
 
 func (c *Coordinator) write(n *note) error {
 	p := &c.progress
+	p.files.savedAt = c.saveTime()
 	if n.whole {
 		if err := p.files.saveAll(n.units, n.read); err != nil {
 			return err

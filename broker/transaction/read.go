@@ -50,24 +50,21 @@ func (c *Coordinator) takeIn(v *message.View) {
 }
 
 func (c *Coordinator) describe(v *message.View) unit {
-	u := c.unit(v.Properties(), v.PhysicalOffset(), v.StoreTimestamp(), v.Size())
+	u := c.unit(v.Properties(), v.PhysicalOffset())
 	u.own = inOwnTopic(v)
 	return u
 }
 
-// unit is what the table keeps of an open half message.
-func (c *Coordinator) unit(properties []byte, offset, stored int64, size int) unit {
+// unit is what the table keeps of an open half message. Its waits begin now, because both of its timestamps may be wrong.
+func (c *Coordinator) unit(properties []byte, offset int64) unit {
 	wait := c.Limits().Timeout.Milliseconds()
 	if s, ok := number(properties, message.PropertyCheckImmunityTime); ok && s >= 0 {
 		wait = min(s, maxImmunity) * 1000
 	}
 	group, _ := message.Property(properties, message.PropertyProducerGroup)
 	asked, _ := number(properties, message.PropertyTransactionCheckTimes)
-	from := min(stored, int64(c.clock())*1000)
-	return unit{
-		offset: offset, size: int32(size), due: uint32((from + wait + 999) / 1000), group: int32(message.TagHash(group)),
-		state: open, checks: uint8(min(max(asked, 0), maxChecks)),
-	}
+	u := unit{offset: offset, due: c.now(), group: int32(message.TagHash(group)), state: open, checks: uint8(min(max(asked, 0), maxChecks))}
+	return u.dueAt(u.due + uint32((wait+999)/1000))
 }
 
 // maxImmunity is the longest time, in s, that a message may keep its producers from being

@@ -21,6 +21,7 @@ func (c *Coordinator) recover() error {
 	if err != nil {
 		return err
 	}
+	c.table.continueFrom(c.progress.files.savedAt, c.saveTime())
 	end := c.o.Spool.End()
 	if ok = ok && read <= end && c.o.Spool.RecordBytes(read, end) <= maxReplay; ok {
 		if err = c.replay(read); errors.Is(err, spool.ErrNoBoundary) {
@@ -139,19 +140,18 @@ func (c *Coordinator) dropPassed() error {
 	return nil
 }
 
-// correctTimes brings questions forward that were put off while the clock was ahead. It looks at
+// correctTimes brings questions forward that an earlier release put off while the clock was ahead. It looks at
 // no more than a round does: the others are seen when their messages are stored anew.
 func (c *Coordinator) correctTimes() {
 	l := c.Limits()
-	soon := c.clock() + uint32(max(l.Timeout, l.CheckInterval).Seconds()) + 1
+	soon := c.now() + uint32(max(l.Timeout, l.CheckInterval).Seconds()) + 1
 	for _, u := range c.table.dueAfter(soon, picked) {
 		half, ok := c.half(u.offset)
 		if !ok {
 			continue
 		}
-		if due := c.unit(half.Properties, u.offset, half.StoreTimestamp, int(u.size)).due; due < u.due {
-			u.due = due
-			c.table.postpone(u, true)
+		if due := c.unit(half.Properties, u.offset).due; due < u.due {
+			c.table.postpone(u.dueAt(due), true)
 		}
 	}
 }

@@ -102,7 +102,9 @@ func (r *replay) supersede(first int64, v *message.View, ours bool) {
 	if !r.table.isOpen(first) || !r.table.isOpen(v.PhysicalOffset()) {
 		return
 	}
-	r.table.move(first, r.describe(v))
+	u, original := r.describe(v), r.table.open[first]
+	u.size, u.due = original.size, original.due
+	r.table.move(first, u)
 	if half, ok := r.Coordinator.half(first); ok && ours && half.Topic == message.TopicTransactionHalf {
 		r.owed[half.QueueOffset] = moved
 	}

@@ -50,7 +50,7 @@ func (c *Coordinator) resume(offset int64) error {
 		return err
 	}
 	now := c.batch.Result(0)
-	c.table.move(was, c.unit(m.Properties, now.PhysicalOffset, now.StoreTimestamp, c.batch.Size()))
+	c.table.move(was, c.unit(m.Properties, now.PhysicalOffset))
 	return nil
 }
 

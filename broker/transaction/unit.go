@@ -46,8 +46,8 @@ func (s state) String() string {
 //	0 offset 8 | 8 size 4 | 12 due 4 | 16 group 4 | 20 state 1 | 21 own 1 bit, checks 7 bits | 22 sum 2
 type unit struct {
 	offset int64  // of the half message in the log
-	size   int32  // of its record
-	due    uint32 // s since 1970
+	size   int32  // minus its age in s when it is due; earlier releases write the record's size, and read neither
+	due    uint32 // s by the table's time; see times.go
 	group  int32  // hash of the producer group's name, Java's
 	state  state
 	own    bool  // it is in its own topic, as RocketMQ 3 stored it
