@@ -177,7 +177,7 @@ func (b *Broker) openDelays(o *Options, sp *spool.Spool) (err error) {
 		Sidecar: sidecar, Marks: delayMarks{b},
 	})
 	if sidecar {
-		b.visible = &visibleFilter{delays: b.delays}
+		b.visible = &visibleFilter{delays: b.delays, withholds: o.Withholds}
 	}
 	return err
 }

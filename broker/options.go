@@ -47,6 +47,8 @@ type Options struct {
 	// the topic at once, hidden from local consumers (see Broker.Visible), who get a copy when it is
 	// due. If not, it enters the topic when it is due. Delays become absolute times on acceptance.
 	UpstreamDelays func(topic string) bool
+	// Withholds (may be nil) reports whether a consumer must skip a record that it wants. It needs UpstreamDelays.
+	Withholds func(v message.View) bool
 
 	VIPChannel bool // the port two below that of Listen is served as well
 	SlaveReads bool // groups may be sent to a slave for what is not in memory any more

@@ -7,7 +7,7 @@ import (
 )
 
 // Visible returns the filter for a local consumer that wants the messages of f (nil: all). With
-// Options.UpstreamDelays it also skips the records that are only for upstreams, and placeholders.
+// Options.UpstreamDelays it also skips the records that are only for upstreams, placeholders, and those of Options.Withholds.
 func (b *Broker) Visible(f spool.Filter) spool.Filter { return b.visibleOnly(f) }
 
 func (c *core) visibleOnly(f spool.Filter) spool.Filter {
@@ -17,13 +17,14 @@ func (c *core) visibleOnly(f spool.Filter) spool.Filter {
 	case f == nil:
 		return c.visible
 	}
-	return &visibleFilter{delays: c.visible.delays, wanted: f}
+	return &visibleFilter{delays: c.visible.delays, withholds: c.visible.withholds, wanted: f}
 }
 
 // visibleFilter is a spool.RecordFilter that skips hidden records.
 type visibleFilter struct {
-	delays *delay.Scheduler
-	wanted spool.Filter // may be nil
+	delays    *delay.Scheduler
+	withholds func(message.View) bool // may be nil
+	wanted    spool.Filter            // may be nil
 }
 
 // MatchTags implements spool.Filter.
@@ -38,8 +39,11 @@ func (f *visibleFilter) MatchProperties(properties []byte) bool {
 
 // MatchRecord implements spool.RecordFilter.
 func (f *visibleFilter) MatchRecord(v message.View) bool {
-	return !f.delays.Hidden(v) && !isPlaceholder(v)
+	return !f.hides(v) && (f.withholds == nil || !f.withholds(v))
 }
+
+// hides reports whether no consumer can ever get a record. One that is withheld may return when the clock is set.
+func (f *visibleFilter) hides(v message.View) bool { return f.delays.Hidden(v) || isPlaceholder(v) }
 
 // pastHidden returns the offset up to which a group that has moved from start to at no longer needs
 // q. That includes the hidden records at its position, which it would never commit. While old
@@ -62,7 +66,7 @@ func (b *Broker) skipHidden(q *spool.Queue, at int64) int64 {
 		b.produce.spool.Read(q, at, limit, nil, &records)
 		records.Each(func(record []byte) bool {
 			v, err := message.ViewOf(record)
-			if hidden = err == nil && v.QueueOffset() == at && !b.visible.MatchRecord(v); hidden {
+			if hidden = err == nil && v.QueueOffset() == at && b.visible.hides(v); hidden {
 				at++
 			}
 			return hidden

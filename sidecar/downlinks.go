@@ -3,14 +3,17 @@ package sidecar
 import (
 	"context"
 	"path/filepath"
+	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -24,7 +27,7 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 	}
 	s.downlinks, err = downlink.New(downlink.Options{
 		Settings: o.settings().downlinks(s.edge.ID()), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
-		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints,
+		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints, Expiry: s.expiry,
 		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door("downlink").Position(cursor) },
 		Put: func(ctx context.Context, topic string, messages []ingest.Message) error {
 			_, err := s.ingest.Door("downlink").Put(ctx, ingest.Client{Trusted: true}, topic, messages)
@@ -32,6 +35,20 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 		},
 	})
 	return err
+}
+
+// newExpiry returns the rule for the stored commands. It is asked only after New has opened all parts.
+func (s *Sidecar) newExpiry() *expiry.Judge {
+	return &expiry.Judge{
+		Clock: s.spool.Clock(), Residence: s.streams.Residence,
+		StreamTTL: func(topic string) time.Duration { return s.streams.Of(topic).Policy().TTL },
+		Count:     func(upstream, topic string) { s.downlinks.CountExpired(upstream, topic) },
+	}
+}
+
+// withholds is broker.Options.Withholds.
+func (s *Sidecar) withholds(v message.View) bool {
+	return s.expiry.Withholds(s.expiry.WithStream(expiry.Of(v.Topic(), v.PhysicalOffset(), v.Properties())))
 }
 
 // downlinks completes the subscriptions with the edge's id, and with the sender and the back-off of their upstreams.

@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/edge"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -73,7 +74,7 @@ func (s *Sidecar) excuses(c spool.CursorInfo, course lanes.Course) (func(*messag
 		if parked[m.QueueOffset] {
 			return edge.Parked
 		}
-		if !course.Wants(m.Properties) {
+		if !course.Wants(m.Properties) || s.expiry.Expired(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)) {
 			return edge.Filtered
 		}
 		for i := range bundles {

@@ -24,6 +24,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -111,6 +112,7 @@ type Sidecar struct {
 	log       *slog.Logger
 
 	checkpoints *checkpoints.Store // of the downlinks
+	expiry      *expiry.Judge
 
 	unregister func() // removes the parts from Options.Health
 
@@ -157,6 +159,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.openStreams(o, sp); err != nil {
 		return nil, err
 	}
+	s.expiry = s.newExpiry()
 	if err := s.openLetters(o, sp); err != nil {
 		return nil, err
 	}
@@ -180,6 +183,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Screen: s.screen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, OriginQueue: s.topics.originQueue, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
 		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels, Replication: o.Replication.ofEngine(),
+		Withholds: s.withholds,
 	}, sp)
 	if err != nil {
 		return nil, fmt.Errorf("open the RocketMQ input: %w", err)

@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -24,12 +25,12 @@ import (
 // Properties of messages that come down.
 const (
 	// PropertyFrom names the upstream. Lanes do not send the message back there.
-	PropertyFrom = "SLUICE_FROM"
+	PropertyFrom = expiry.PropertyFrom
 	// PropertyVia lists the edges that have fetched the message, with commas between.
 	// It ends circles that lead through several.
 	PropertyVia = "SLUICE_VIA"
 	// PropertyTTL is a message's own time to live, as "90s"; once stored here, what was left of it.
-	PropertyTTL = "SLUICE_TTL"
+	PropertyTTL = expiry.PropertyTTL
 	// PropertySubject is the subject that the message had in NATS.
 	PropertySubject = "SLUICE_SUBJECT"
 )
@@ -138,7 +139,7 @@ func (l *link) sift(arrivals []arrival, now clock) (kept []arrival, messages []i
 			l.expired.Add(1)
 			l.log.Debug("the time to live of a message is over", "message", a.place, "age", age, "ttl", ttl)
 		default:
-			kept, messages = append(kept, a), append(messages, l.local(&a, ttl-age))
+			kept, messages = append(kept, a), append(messages, l.local(&a, ttl-age, a.stored.Add(age)))
 		}
 	}
 	return kept, messages
@@ -146,7 +147,7 @@ func (l *link) sift(arrivals []arrival, now clock) (kept []arrival, messages []i
 
 // local makes the message to store. Properties that steer a broker are left out: the upstream
 // has acted on them, and here they would delay the message again or make it half a transaction.
-func (l *link) local(a *arrival, left time.Duration) ingest.Message {
+func (l *link) local(a *arrival, left time.Duration, upstreamNow time.Time) ingest.Message {
 	m, props := a.Message, maps.Clone(a.properties)
 	m.ID, m.OrderingKey = cmp.Or(props[message.PropertyUniqueKey], m.ID), cmp.Or(props[message.PropertyShardingKey], m.OrderingKey)
 	m.Key, m.Tag = props[message.PropertyKeys], props[message.PropertyTags]
@@ -158,6 +159,7 @@ func (l *link) local(a *arrival, left time.Duration) ingest.Message {
 	if left > 0 {
 		props[PropertyTTL] = max(left.Round(time.Millisecond), time.Millisecond).String()
 	}
+	props[expiry.PropertyFetched] = l.o.Expiry.Stamp(l.To, left, upstreamNow)
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		steers := message.IsSystemProperty(name) && name != message.PropertyCorrelationID ||
 			name == message.PropertyInnerMultiDispatch || name == message.PropertyShardingKey

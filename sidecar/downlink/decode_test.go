@@ -65,7 +65,7 @@ func TestBatchIsDecompressedInBoundedParts(t *testing.T) {
 func TestUniqueKeyHeaderIsTheMessageID(t *testing.T) {
 	l, _ := testLink(0, nil)
 	a := arrivalOf(nil, nats.Header{nats.MsgIdHdr: {"derived"}, upstream.HeaderUniqueKey: {"key"}})
-	if m := l.local(&a, 0); m.ID != "key" || bytes.Contains(m.Encoded, []byte(upstream.HeaderUniqueKey)) {
+	if m := l.local(&a, 0, a.stored); m.ID != "key" || bytes.Contains(m.Encoded, []byte(upstream.HeaderUniqueKey)) {
 		t.Errorf("id %q, properties %q", m.ID, m.Encoded)
 	}
 }

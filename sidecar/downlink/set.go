@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"path"
 	"slices"
 	"sync"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 )
 
 // Settings are the subscriptions, by name.
@@ -35,6 +37,8 @@ type Options struct {
 	Position func(cursor landing.ID) (sequence, fingerprint int64, ok bool)
 	// Checkpoints needs Position. If it is nil, a downlink starts at the upstream's position, and only logs gaps.
 	Checkpoints *checkpoints.Store
+	// Expiry (may be nil) lets the time to live of a message go on after it is stored.
+	Expiry *expiry.Judge
 
 	Dir        string // may hold the position files of an older release, which are only read
 	MaxMessage int    // bytes to which a body may decompress; default 4 MiB
@@ -147,6 +151,18 @@ func start(ctx context.Context, f func(context.Context)) (stop func()) {
 	var running sync.WaitGroup
 	running.Go(func() { f(ctx) })
 	return func() { cancel(); running.Wait() }
+}
+
+// CountExpired counts a stored message that has expired before a reader got it, for the first downlink that can have stored it.
+func (s *Set) CountExpired(upstream, topic string) {
+	links := s.current()
+	for _, name := range slices.Sorted(maps.Keys(links)) {
+		matched, _ := path.Match(links[name].To, topic) // the pattern is checked
+		if matched && links[name].Upstream == upstream {
+			links[name].expired.Add(1)
+			return
+		}
+	}
 }
 
 // Status describes the downlinks, by name.

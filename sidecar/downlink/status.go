@@ -32,7 +32,7 @@ type Status struct {
 	LastError string    `json:"last_error,omitempty"` // why it is not online
 	Pending   int64     `json:"pending"`              // upstream, when it last answered
 	Stored    int64     `json:"stored"`
-	Expired   int64     `json:"expired"` // their time to live was over
+	Expired   int64     `json:"expired"` // their time to live was over, upstream or before a local reader got them
 	Looped    int64     `json:"looped"`  // this edge had sent them up
 	Refused   int64     `json:"refused"` // they can never be stored here
 	Missed    int64     `json:"missed"`  // they were gone before they were fetched; with Tags, an upper bound

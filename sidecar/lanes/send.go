@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -271,6 +272,8 @@ func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message
 		if localOnly(m.Properties) {
 			return local, nil
 		}
+		return filtered, nil
+	case f.lane.set.o.Expiry.Withholds(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)):
 		return filtered, nil
 	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keyOf(m.Properties), m.QueueOffset):
 		return superseded, nil

@@ -7,6 +7,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -104,7 +105,7 @@ func withoutFailovers(r *route, source forward.Source, from, to int64) (int64, i
 }
 
 func (s *Set) gaveUp(upstream string, m *message.Message) bool {
-	return s.o.GaveUp != nil && s.o.GaveUp(upstream, m)
+	return s.o.GaveUp != nil && s.o.GaveUp(upstream, m) || s.o.Expiry.Expired(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties))
 }
 
 func (s *Set) isLetter(upstream string, m *message.Message) bool {

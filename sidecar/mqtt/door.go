@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -42,6 +43,8 @@ type Options struct {
 	Absent AbsentRights
 	// Log finds QoS 2 messages whose storing was interrupted. If it is nil, they may be stored twice.
 	Log mqttstate.Log
+	// Expiry (may be nil) withholds the commands that a feed has queued or retained once their time to live is over.
+	Expiry *expiry.Judge
 
 	Ingest  Ingest
 	Topics  Topics // needed for Feeds
@@ -130,6 +133,7 @@ func New(o Options) (*Door, error) {
 	if d.retained, err = loadRetained(o.FS, o.Dir, o.MaxRetained, o.Logger); err != nil {
 		return nil, err
 	}
+	d.retained.restoreCommands(o.Expiry)
 	if d.store, d.restored, err = mqttstate.Open(mqttstate.Options{Dir: o.Dir, FS: o.FS, Log: o.Log, Logger: o.Logger}); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 )
 
 // A Feed gives subscribers what comes into a local topic by other doors or by the downlink.
@@ -116,6 +117,7 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
 	p := publication{Topic: f.Topic, Payload: body, QoS: 1}
 	p.takeStored(m.Properties)
+	p.Command = newCommand(d.o.Expiry, d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
 	if routes := d.settings.Load().Routes; !validName(p.Name) || topicOf(routes, p.Name) != f.Topic {
 		if p.Name = f.nameFor(m.Properties); !f.mayUse(routes, p.Name) {
 			p.Name = ""

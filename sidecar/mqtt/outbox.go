@@ -150,6 +150,7 @@ func (o *outbox) take(batch []delivery, limit int) []delivery {
 }
 
 func (o *outbox) takeLocked(batch []delivery, limit int) []delivery {
+	o.dropExpiredRepeatsLocked()
 	for i := range o.inFlight[:min(len(o.inFlight), o.conn.window)] {
 		if d := &o.inFlight[i]; d.unsent {
 			if d.unsent, batch, limit = false, append(batch, *d), limit-len(d.Payload); limit <= 0 {

@@ -42,6 +42,7 @@ func (c *connection) syncSessions() error {
 func (p *publication) savedForm() *mqttstate.Message {
 	if p.saved == nil {
 		properties := p.properties(p.Lifetime)
+		properties.User = p.Command.appendSaved(properties.User)
 		list, _ := properties.Pack(packets.PUBLISH) // fails only for a subscription identifier
 		p.saved = &mqttstate.Message{Name: p.Name, Topic: p.Topic, Payload: p.Payload, Properties: list, Expires: p.Expires}
 	}
@@ -117,6 +118,7 @@ func (d *Door) restoreDeliveries(r *mqttstate.RestoredSession, publications map[
 	for _, v := range r.Deliveries {
 		if publications[v.Message] == nil {
 			publications[v.Message] = restorePublication(v.Message)
+			publications[v.Message].restoreCommand(d.o.Expiry)
 		}
 		p := publications[v.Message]
 		if v.Message != nil && !validName(p.Name) { // older releases accepted more

@@ -33,6 +33,7 @@ type publication struct {
 	Lifetime    uint32         `json:"lifetime,omitempty"` // seconds; 0: for ever
 	Format      byte           `json:"format,omitempty"`
 	QoS         byte           `json:"qos"`
+	Command     *command       `json:"command,omitempty"`
 
 	retain, will bool
 	saved        *mqttstate.Message // see savedForm
@@ -96,7 +97,9 @@ func (p *publication) remainingLifetime() uint32 {
 	return uint32(max(time.Until(p.Expires).Round(time.Second)/time.Second, 1))
 }
 
-func (p *publication) expired() bool { return p.Lifetime > 0 && time.Until(p.Expires) <= 0 }
+func (p *publication) expired() bool {
+	return p.Lifetime > 0 && time.Until(p.Expires) <= 0 || p.Command.expired()
+}
 
 // size is about the bytes that a clone takes.
 func (p *publication) size() int {

@@ -140,6 +140,9 @@ func (t *Table) Attach(e Engine) error {
 // Of returns the stream of a topic.
 func (t *Table) Of(topic string) *Stream { return t.layout.Load().of(topic) }
 
+// Residence returns how long the record at a log offset has been in the spool, with the time off that the clock shows.
+func (t *Table) Residence(logOffset int64) time.Duration { return t.timeline.Age(logOffset).Apparent }
+
 // Floor is the offset below which the messages of q are durably given up.
 func (t *Table) Floor(q *spool.Queue) int64 { return t.ledger.read().floor(q).Offset }
 
