@@ -167,7 +167,7 @@ func partTopics(o *Options) []protocol.TopicConfig {
 func (b *Broker) openDelays(o *Options, sp *spool.Spool) (err error) {
 	sidecar := o.ForwardDelayed && o.UpstreamDelays != nil
 	b.delays, err = delay.Open(delay.Options{
-		Spool: sp, Dir: o.Dir, Levels: o.DelayLevels, MaxDelay: o.MaxDelay, FS: o.FS, Logger: o.Logger, Now: o.Now,
+		Spool: sp, Dir: o.Dir, Levels: o.DelayLevels, MaxDelay: o.MaxDelay, Monotonic: true, FS: o.FS, Logger: o.Logger, Now: o.Now,
 		Release: func(ctx context.Context, due []message.Message) error {
 			return b.produce.releaseDue(ctx, due)
 		},

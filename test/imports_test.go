@@ -89,7 +89,7 @@ var neighbours = map[string][]string{
 	"internal/storage/apachestore":        {"protocol"},
 	"internal/rocketmq/lookup":            {"protocol/..."},
 	"internal/rocketmq/errcode":           {"protocol"},
-	"internal/rocketmq/duetime":           {"protocol/message"},
+	"internal/rocketmq/duetime":           {"internal/sched/clock", "protocol/message"},
 	"protocol/message":                    {"internal/text/javahash"},
 	"protocol/cargo":                      {"protocol/message"},
 	"internal/net/prelogin":               {"internal/net/fdlimit", "sockets"},

@@ -12,10 +12,10 @@ import (
 type ask struct {
 	level                    []byte
 	seconds, millis, deliver []byte
-	timed                    bool   // it waited for its time already
-	notBefore                []byte // see duetime.PropertyNotBefore
-	enqueued                 bool   // it has TIMER_ENQUEUE_MS
-	recall                   bool   // it takes back another one
+	timed                    bool // it waited for its time already
+	marked                   bool // it has properties of an earlier wait; see isStepProperty
+	enqueued                 bool // it has TIMER_ENQUEUE_MS
+	recall                   bool // it takes back another one
 }
 
 func (a *ask) read(props []byte) {
@@ -33,13 +33,22 @@ func (a *ask) read(props []byte) {
 			a.timed = true
 		case message.PropertyTimerEnqueueMillis:
 			a.enqueued = true
-		case duetime.PropertyNotBefore:
-			a.notBefore = value
+		case duetime.PropertyNotBefore, propertyWaitsSince, propertyFirstOut:
+			a.marked = true
 		case message.PropertyTimerDeleteUniqueKey:
 			a.recall = true
 		}
 		return true
 	})
+}
+
+// takeAsk reads the delay of a new message, and removes the marks that it has copied from another.
+func takeAsk(m *message.Message) (a ask) {
+	a.read(m.Properties)
+	if a.marked {
+		m.Properties = message.AppendPropertiesIf(nil, m.Properties, func(name []byte) bool { return !isStepProperty(name) })
+	}
+	return a
 }
 
 // SetAside readdresses a message that asks for later delivery to where it waits, as
@@ -49,12 +58,13 @@ func (s *Scheduler) SetAside(m *message.Message) error {
 	if m.Topic == message.TopicSchedule || m.Topic == message.TopicWheelTimer {
 		return nil // it waits there already
 	}
-	var a ask
-	a.read(m.Properties)
+	a := takeAsk(m)
 	level, err := a.levelNumber()
 	if level > 0 {
 		level = min(level, s.o.Levels.Max())
-		return readdress(m, message.TopicSchedule, int32(level-1), message.PropertyDelay, int64(level))
+		err = readdress(m, message.TopicSchedule, int32(level-1), message.PropertyDelay, int64(level))
+		m.Properties = s.o.appendMark(m.Properties, propertyWaitsSince, 0)
+		return err
 	}
 	if err != nil || !a.wantsTimer() {
 		return err
@@ -67,7 +77,11 @@ func (s *Scheduler) SetAside(m *message.Message) error {
 	if err != nil || deliver <= now {
 		return err
 	}
-	return readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(deliver, a.recall))
+	err = readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(deliver, a.recall))
+	if a.relative() {
+		m.Properties = s.o.appendMark(m.Properties, duetime.PropertyNotBefore, deliver-now)
+	}
+	return err
 }
 
 // levelNumber returns the delay level; 0 or less means none.
@@ -120,7 +134,7 @@ func (a *ask) time(now int64) (int64, error) {
 // readdress sends a message to where it waits, with one property that says for what, in
 // place of all others that say so.
 func readdress(m *message.Message, topic string, queue int32, name string, value int64) error {
-	props := make([]byte, 0, len(m.Properties)+len(m.Topic)+96)
+	props := make([]byte, 0, len(m.Properties)+len(m.Topic)+128)
 	props = message.AppendPropertiesIf(props, m.Properties, func(n []byte) bool {
 		switch string(n) {
 		case name, message.PropertyDelay, message.PropertyRealTopic, message.PropertyRealQueueID, propertyRolledFrom:

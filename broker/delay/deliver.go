@@ -110,7 +110,7 @@ func cutFrom(buf []byte, from int, end int64) ([]byte, error) {
 func (t *timer) release(ctx context.Context, units []timerlog.Unit, now int64) (done bool, err error) {
 	t.ready, t.props = t.ready[:0], t.props[:0]
 	dequeued := strconv.FormatInt(now, 10)
-	at, waited := 0, int64(0)
+	at, waited, later := 0, int64(0), postponed{}
 	for _, u := range units {
 		if !u.Recall {
 			waited++
@@ -128,20 +128,22 @@ func (t *timer) release(ctx context.Context, units []timerlog.Unit, now int64) (
 		case t.isDeleted(m.Properties, m.PhysicalOffset):
 			continue
 		case t.recalls.has(&m, u.Due):
+		case t.postpone(&m):
+			t.ready, later[u.Offset] = append(t.ready, m), &t.messages[at-1]
 		case t.ripen(&m, dequeued):
 			t.ready = append(t.ready, m)
 		}
 		t.leaving = append(t.leaving, &t.messages[at-1])
 	}
 	defer func() { t.leaving = t.leaving[:0] }()
-	if done, err = t.releaser.all(ctx, t.ready, t.cursors.marker(t.newest), false); !done {
+	if done, err = t.releaser.all(ctx, t.ready, later.marker(t.cursors.marker(t.newest)), false); !done {
 		return false, err
 	}
 	for _, m := range t.leaving {
 		t.count(m.Properties, len(m.Body), -1)
 	}
 	t.waiting.Add(-waited)
-	t.delivered.count.Add(int64(len(t.ready)))
+	t.delivered.count.Add(int64(len(t.ready) - len(later)))
 	return true, nil
 }
 
@@ -158,7 +160,7 @@ func (t *timer) ripen(m *message.Message, dequeued string) bool {
 		case propertyRolledFrom, message.PropertyTimerEnqueueMillis:
 			return false
 		}
-		return true
+		return !isStepProperty(name)
 	})
 	if len(t.props)-from < message.MaxPropertiesLen-roomForWait-roomForTimes { // the marks take precedence
 		t.props = message.AppendProperty(t.props, message.PropertyTimerEnqueueMillis, strconv.FormatInt(m.StoreTimestamp, 10))

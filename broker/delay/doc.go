@@ -15,6 +15,7 @@
 // (edge.go). docs/reference/inputs.md#delays describes that.
 //
 // Nothing is delivered early: due times are wall-clock times, and the wall clock is asked
-// before each delivery, whatever woke it. Nothing is delivered twice: the progress is stored
+// before each delivery, whatever woke it. A duration keeps its length when that clock is set (steps.go).
+// Nothing is delivered twice: the progress is stored
 // with each delivered message (marks.go).
 package delay

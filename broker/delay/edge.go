@@ -6,19 +6,13 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	nodeclock "github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // PropertyLocal marks a record that is only for the local consumers of a sidecar, because the
 // upstreams get another record of the same message.
 const PropertyLocal = "SLUICE_LOCAL"
-
-// earliestRealTime is the start of 2026, in ms since 1970. A clock that shows less has not been set,
-// and must not make a producer's absolute time look too far ahead.
-const earliestRealTime = 1_767_225_600_000
-
-// clockTolerance covers the rounding of due times to milliseconds.
-const clockTolerance = 10 * time.Millisecond
 
 // Accept is SetAside for a sidecar. It replaces the delay of m, in any form, by an absolute time. A
 // relative delay also gets duetime.PropertyNotBefore, so it keeps its length when the clock is set.
@@ -32,23 +26,15 @@ func (s *Scheduler) Accept(m *message.Message, forward bool) (local *message.Mes
 	if m.Topic == message.TopicSchedule || m.Topic == message.TopicWheelTimer {
 		return nil, nil
 	}
-	var a ask
-	a.read(m.Properties)
-	released := a.notBefore != nil
-	if released {
-		m.Properties = message.AppendPropertiesWithout(nil, m.Properties, duetime.PropertyNotBefore)
-		if end, ok := duetime.MarkedEnd(a.notBefore); ok && time.Until(end) > clockTolerance {
-			a, forward = ask{millis: strconv.AppendInt(nil, time.Until(end).Milliseconds(), 10)}, false
-		}
-	}
+	a := takeAsk(m)
 	marked := a.forwarded()
 	a.timed = false // as for the forwarders, a delay counts even on a message that has waited before
 	now := s.o.Now().UnixMilli()
 	due, delayed, err := a.due(now, s.o.Levels)
 	if err == nil && delayed {
 		from := now
-		if !a.relative() {
-			from = max(now, min(earliestRealTime, due-1))
+		if !a.relative() { // a clock that has not been set must not make the time look too far ahead
+			from = max(now, min(nodeclock.AtLeastSet(time.UnixMilli(now)).UnixMilli(), due-1))
 		}
 		err = s.checkTime(&a, due, from)
 	}
@@ -69,11 +55,7 @@ func (s *Scheduler) Accept(m *message.Message, forward bool) (local *message.Mes
 		m.Properties = duetime.AppendMark(m.Properties, time.Now().Add(time.Duration(due-now)*time.Millisecond))
 	}
 	if !forward {
-		err = readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(due, a.recall))
-		if released { // longer times may use the room that was reserved on acceptance
-			return nil, nil
-		}
-		return nil, err
+		return nil, readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(due, a.recall))
 	}
 	waiting := *m
 	m.Properties = message.AppendProperty(m.Properties, message.PropertyTimerEnqueueMillis, strconv.FormatInt(now, 10))

@@ -67,6 +67,7 @@ func (in *arrivals) add(v *message.View) {
 		return
 	}
 	in.messages++
+	in.noteIfProlonged(v, w.Unit)
 	if !in.isDeleted(v.Properties(), v.PhysicalOffset()) {
 		in.count(v.Properties(), len(v.Body()), 1)
 	}
@@ -90,6 +91,9 @@ func (in *arrivals) addUnit(u timerlog.Unit) (added bool) {
 // and in effect until its time is over: a crash may have come between the messages of that millisecond.
 func (in *arrivals) addRecall(v *message.View, w wait) {
 	u := timerlog.Unit{Due: w.Due, Offset: w.Offset, Recall: true}
+	if in.prolonged.recalled != nil {
+		in.prolonged.recalled[u.Due] = true
+	}
 	switch {
 	case in.addUnit(u):
 		delete(in.recalls, string(w.recall))

@@ -33,6 +33,7 @@ type level struct {
 	senders  senders
 	ripe     ripe
 	ahead    ahead
+	lag      int64 // ms by which the queue had a later due time than dueOf, for the last message
 }
 
 // ahead bounds how long messages wait that were stored while the clock was ahead of what it
@@ -73,7 +74,7 @@ func (l *level) step(ctx context.Context) (rest time.Duration, err error) {
 	at := l.at.Load()
 	anew, wanted := l.room.asked()
 	now := l.o.Now().UnixMilli()
-	upTo := now
+	upTo := now + l.lag
 	if wanted {
 		upTo = math.MaxInt64
 	}
@@ -90,6 +91,7 @@ func (l *level) step(ctx context.Context) (rest time.Duration, err error) {
 			break
 		}
 		due := l.dueOf(&m, now)
+		l.lag = max(m.StoreTimestamp+l.wait.Milliseconds()-due, 0)
 		moves := wanted && m.PhysicalOffset < anew
 		if due > now && !moves {
 			rest = time.Duration(due-now) * time.Millisecond
@@ -98,7 +100,7 @@ func (l *level) step(ctx context.Context) (rest time.Duration, err error) {
 		}
 		last = m.QueueOffset + 1
 		if due > now {
-			l.toTimer(&m, due)
+			l.toTimer(&m, due, now)
 		} else if !l.ripen(&m) {
 			continue
 		}
@@ -175,6 +177,10 @@ func decodeAll(messages []message.Message, buf []byte) ([]message.Message, error
 // dueOf is when a message is due, ms since 1970.
 func (l *level) dueOf(m *message.Message, now int64) int64 {
 	due := m.StoreTimestamp + l.wait.Milliseconds()
+	since, sameBoot := l.o.marked(m.Properties, propertyWaitsSince)
+	if sameBoot && max(since-m.StoreTimestamp, m.StoreTimestamp-since) >= stepMillis {
+		return since + l.wait.Milliseconds()
+	}
 	if m.StoreTimestamp <= now {
 		return due
 	}
@@ -190,7 +196,7 @@ func (l *level) ripen(m *message.Message) bool {
 	l.props = message.AppendPropertiesIf(l.props, m.Properties, func(name []byte) bool {
 		switch string(name) {
 		case message.PropertyDelay, message.PropertyTimerDeliverMillis, message.PropertyTimerDelaySeconds, message.PropertyTimerDelayMillis,
-			duetime.PropertyLevel:
+			duetime.PropertyLevel, propertyWaitsSince:
 			return false
 		}
 		return true
@@ -220,11 +226,11 @@ func (n *senders) home(o *Options, m *message.Message) bool {
 }
 
 // toTimer has a message wait on by the timer, when its place in the log has to go.
-func (l *level) toTimer(m *message.Message, due int64) {
+func (l *level) toTimer(m *message.Message, due, now int64) {
 	from := len(l.props)
 	l.props = appendLevel(l.props, m.Properties, l.number)
 	l.props = message.AppendProperty(l.props, message.PropertyTimerOutMillis, strconv.FormatInt(outOf(due, false), 10))
-	m.Properties = l.props[from:len(l.props):len(l.props)]
+	m.Properties = l.o.appendMark(l.props[from:len(l.props):len(l.props)], duetime.PropertyNotBefore, due-now)
 	m.Topic, m.QueueID = message.TopicWheelTimer, 0
 }
 

@@ -70,10 +70,11 @@ func (t *timer) recall(ctx context.Context, h *message.RecallHandle, born time.T
 	}
 	order := message.Message{Topic: message.TopicWheelTimer, BornTimestamp: born.UnixMilli(), BornHost: host, Body: []byte("0")}
 	out, _ := target.Property(message.PropertyTimerOutMillis)
+	first, _ := target.Property(propertyFirstOut)
 	for _, p := range [][2]string{
 		{message.PropertyTags, "_RECALL_TAG_"}, {message.PropertyUniqueKey, h.UniqueKey}, {message.PropertyTimerDeleteUniqueKey, key},
 		{message.PropertyTimerDeliverMillis, strconv.FormatInt(h.Time, 10)}, {message.PropertyTimerOutMillis, out},
-		{message.PropertyRealTopic, h.Topic}, {message.PropertyRealQueueID, "0"},
+		{message.PropertyRealTopic, h.Topic}, {message.PropertyRealQueueID, "0"}, {propertyFirstOut, first},
 	} {
 		order.SetProperty(p[0], p[1])
 	}
@@ -90,9 +91,8 @@ func (t *timer) find(ctx context.Context, h *message.RecallHandle) (target *mess
 	found, err := t.query(ctx, message.TopicWheelTimer, h.UniqueKey, maxCopies)
 	for i := range found {
 		m := &found[i]
-		out, _ := m.Property(message.PropertyTimerOutMillis)
 		topic, _ := m.Property(message.PropertyRealTopic)
-		at, _ := strconv.ParseInt(out, 10, 64)
+		at, _ := strconv.ParseInt(firstOut(m.Properties), 10, 64)
 		if topic != h.Topic || at+1 != h.Time {
 			continue
 		}

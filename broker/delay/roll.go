@@ -10,13 +10,26 @@ import (
 )
 
 // storeAnew puts copies of messages that wait at the log's end, a batch at a time, when the
-// files that they are in have to go. A copy says which one it takes the place of, so that
+// files that they are in have to go, or a step has prolonged their delays.
+// A copy says which one it takes the place of, so that
 // after a crash none comes twice. more tells that others have to follow.
 func (t *timer) storeAnew(ctx context.Context) (more bool, err error) {
 	before, ok := t.room.asked()
-	if !ok || t.lap.rests(t.waiting.Load()) {
-		return false, nil
+	if ok && !t.lap.rests(t.waiting.Load()) {
+		more, err = t.copyBefore(ctx, before, true)
+		return more || t.prolonged.before > 0, err
 	}
+	if t.prolonged.before > 0 {
+		more, err = t.copyBefore(ctx, t.prolonged.before, false)
+	}
+	if !more { // also after an error, such as a full store, which must not hold up the messages that are due
+		t.prolonged.before, t.prolonged.recalled = 0, nil
+	}
+	return more, err
+}
+
+// copyBefore stores one batch of the messages before a log offset anew. freeing says that their files have to go.
+func (t *timer) copyBefore(ctx context.Context, before int64, freeing bool) (more bool, err error) {
 	from := max(t.passed.gone, t.queue.Min())
 	r := t.o.Spool.Read(t.queue, from, spool.Limit{Messages: batchMessages, Bytes: batchBytes}, nil, &t.records)
 	t.buf = t.records.AppendTo(t.buf[:0])
@@ -46,15 +59,21 @@ func (t *timer) storeAnew(ctx context.Context) (more bool, err error) {
 		case !w.Recall && t.isDeleted(m.Properties, m.PhysicalOffset):
 			deleted++
 		default:
+			err = t.shorten(&m, w.Unit)
+			if err != nil {
+				return false, err
+			}
 			m.Properties = t.rolled(&m)
 			t.ready = append(t.ready, m)
 		}
 	}
-	if stored, err := t.releaser.all(ctx, t.ready, nil, true); !stored {
+	if stored, err := t.releaser.all(ctx, t.ready, nil, freeing); !stored {
 		return err == nil, err
 	}
 	for i := range t.ready { // the copies are taken in as others are
-		t.lap.copied += int64(t.ready[i].StoreSize)
+		if freeing {
+			t.lap.copied += int64(t.ready[i].StoreSize)
+		}
 		if w := readWait(t.ready[i].Properties, t.ready[i].QueueOffset, 0); !w.Recall {
 			t.count(t.ready[i].Properties, len(t.ready[i].Body), -1)
 			t.waiting.Add(-1)
@@ -62,7 +81,7 @@ func (t *timer) storeAnew(ctx context.Context) (more bool, err error) {
 	}
 	t.waiting.Add(-deleted)
 	t.passed.gone = max(t.passed.gone, next)
-	if done {
+	if done && freeing {
 		t.lap.end(t.o.Spool, before, t.waiting.Load())
 		t.room.freed.raise(before)
 	}

@@ -116,7 +116,8 @@ func forForwarding(m *message.Message, due int64) bool {
 		due = at // the producer's own time, which the timer has rounded
 	}
 	props := message.AppendPropertiesIf(nil, withDueTime(m.Properties, due), func(name []byte) bool {
-		return string(name) != message.PropertyRealTopic && string(name) != message.PropertyRealQueueID && string(name) != propertyRolledFrom
+		return string(name) != message.PropertyRealTopic && string(name) != message.PropertyRealQueueID && string(name) != propertyRolledFrom &&
+			string(name) != propertyFirstOut
 	})
 	m.Properties = message.AppendProperty(props, message.PropertyTimerEnqueueMillis, strconv.FormatInt(m.StoreTimestamp, 10))
 	m.Topic, m.QueueID = topic, int32(queue)

@@ -33,6 +33,9 @@ type Options struct {
 	FS       segment.FS
 	Logger   *slog.Logger
 	Now      func() time.Time // wall clock
+	// Monotonic makes levels and durations keep their length when the wall clock is set. Without it they follow Now,
+	// except that those of Accept never end early.
+	Monotonic bool
 	// Sidecar says that the caller uses Accept and Hidden. Delayed messages that an earlier version
 	// left in their topics then get local copies too.
 	Sidecar bool

@@ -40,6 +40,8 @@ type timer struct {
 	trusted int64 // queue offset from which on copies are this broker's
 	saved   progress
 
+	prolonged prolonged
+
 	newest recordID // the last record below read
 	// overcounted says that copies were taken in whose originals had been counted, as after a crash while they were made.
 	overcounted bool
@@ -86,6 +88,8 @@ func openTimer(o *Options) (*timer, error) {
 	if err != nil {
 		return nil, errors.Join(err, check.close())
 	}
+	// The newest messages show a step back while no process ran.
+	t.prolonged = prolonged{zero: o.Spool.Clock().Read().Wall.Zero, from: max(t.read-batchMessages, 0), to: t.read}
 	return t, nil
 }
 
@@ -257,11 +261,12 @@ func (t *timer) step(ctx context.Context) (rest time.Duration, err error) {
 	}
 	next, _ := t.soon.first()
 	t.next.Store(next.Due)
+	searching, searchErr := t.findProlonged()
 	moved, moveErr := t.storeAnew(ctx)
-	if more || moved {
+	if more || searching || moved {
 		rest = 0
 	}
-	err = errors.Join(err, deliverErr, moveErr)
+	err = errors.Join(err, deliverErr, searchErr, moveErr)
 	if errors.Is(err, timerlog.ErrDamaged) {
 		t.o.Logger.Error("timer log is made anew", "err", err)
 		return 0, t.rebuild()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -39,6 +40,16 @@ type checkRow struct {
 	FirstPopped int64  `json:"firstPopTime,omitempty"`
 	Attempt     string `json:"attempt,omitempty"`
 	Lease       string `json:"lease,omitempty"`
+	NotBefore   string `json:"notBefore,omitempty"` // Visible as a duetime.Mark
+}
+
+// remaining returns the ms until the messages are visible again. The wall clock decides only after a reboot or a fail-over.
+func (r *checkRow) remaining(wall int64) int64 {
+	end, sameBoot := duetime.MarkedEnd([]byte(r.NotBefore))
+	if sameBoot {
+		return min(time.Until(end).Milliseconds(), r.Wait)
+	}
+	return min(r.Visible-wall, r.Wait)
 }
 
 // A keeper makes an inflight table durable.
@@ -105,7 +116,7 @@ func (k *keeper) restoreLocked(id int64, row *checkRow, wall, committed int64) b
 	if k.checks[d] != nil {
 		return false
 	}
-	wait, held := min(row.Visible-wall, row.Wait), k.leases.grant(row.Lease)
+	wait, held := row.remaining(wall), k.leases.grant(row.Lease)
 	k.addLocked(&check{
 		delivery: d, due: k.inflight.now() + time.Duration(max(wait, 0))*time.Millisecond, end: row.End,
 		offsets: kept, left: 1<<len(kept) - 1, row: id, saved: loaded,
@@ -198,7 +209,7 @@ func (k *keeper) rowLocked(c *check) *checkRow {
 	wait := max(c.due-k.inflight.now(), 0).Milliseconds()
 	row := &checkRow{
 		Topic: c.lane.topic, Group: c.lane.group, Queue: c.lane.queue, Start: c.start, Popped: c.popped, End: c.end,
-		Visible: k.now().UnixMilli() + wait, Wait: wait,
+		Visible: k.now().UnixMilli() + wait, Wait: wait, NotBefore: duetime.Mark(time.Now().Add(time.Duration(wait) * time.Millisecond)),
 		FirstPopped: c.firstPopped, Attempt: c.attempt, Lease: c.lease.savedName(k.final),
 	}
 	for _, offset := range c.unacknowledged() {

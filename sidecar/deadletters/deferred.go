@@ -5,14 +5,15 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // clockCheck is the longest sleep while a letter is deferred, since the wall clock may be set.
 const clockCheck = time.Second
 
-// Defer keeps a delayed message for an upstream that cannot delay it, and sends it once the wall
-// clock has reached until. The message is durable on return. It blocks no key and gets no notice.
+// Defer keeps a delayed message for an upstream that cannot delay it, and sends it at
+// until. The message is durable on return. It blocks no key and gets no notice.
 // Deferring it again changes nothing. m is not kept. Like Park it fails with ErrFull at the limits.
 func (s *Store) Defer(ctx context.Context, upstream string, m *message.Message, until time.Time) error {
 	s.disk.Lock()
@@ -21,7 +22,27 @@ func (s *Store) Defer(ctx context.Context, upstream string, m *message.Message, 
 		return nil
 	}
 	defer s.wake()
-	return s.takeLocked(ctx, upstream, m, nil, deferred, func(h *header) { h.Due = until.UTC() })
+	return s.takeLocked(ctx, upstream, m, nil, deferred, func(h *header) { h.deferUntil(until, m.Properties) })
+}
+
+func (h *header) deferUntil(until time.Time, properties []byte) {
+	h.Due = until.UTC()
+	_, relative := message.Property(properties, duetime.PropertyNotBefore)
+	if relative {
+		h.NotBefore = duetime.Mark(until)
+	}
+}
+
+// due returns when a deferred letter is to be sent. Within a boot, no step of the wall clock changes a relative delay.
+func (h *header) due() time.Time {
+	if h.NotBefore == "" {
+		return h.Due
+	}
+	end, sameBoot := duetime.MarkedEnd([]byte(h.NotBefore))
+	if !sameBoot {
+		return h.Due
+	}
+	return end
 }
 
 // releaseDue hands the due letters of an upstream to its courier. It returns a channel that fires
@@ -51,7 +72,7 @@ func (s *Store) dueLetters(upstream string) (due []*entry, wait time.Duration) {
 		if e.stage != deferred || e.Upstream != upstream {
 			continue
 		}
-		if left := e.Due.Sub(now); left <= 0 {
+		if left := e.due().Sub(now); left <= 0 {
 			due = append(due, e)
 		} else if wait == 0 || left < wait {
 			wait = min(left, clockCheck)
@@ -73,8 +94,13 @@ func (s *Store) deferAgainLocked(e *entry, until time.Time) error {
 	if err != nil {
 		return err
 	}
+	v, err := message.ViewOf(record)
+	if err != nil {
+		return err
+	}
 	h := e.header
-	h.Due, h.Line, h.Key = until.UTC(), "", ""
+	h.Line, h.Key = "", ""
+	h.deferUntil(until, v.Properties())
 	if err := s.folder.write(h, e.stage, record); err != nil {
 		return err
 	}

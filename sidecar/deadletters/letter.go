@@ -65,6 +65,8 @@ type header struct {
 	Stored  int64  `json:"stored"`
 	BodyCRC uint32 `json:"body_crc"`
 	Sum     uint32 `json:"sum"` // of the record
+
+	NotBefore string `json:"not_before,omitempty"` // Due as a duetime.Mark, if the delay is relative
 }
 
 func headerOf(upstream string, m *message.Message, key, record []byte) header {

@@ -72,6 +72,9 @@ func read(m *message.Message, levels message.DelayLevels, opened time.Time) (d d
 	}
 	at = clamp(at, farthest)
 	mark, relative := message.Property(m.Properties, PropertyNotBefore)
+	if !relative && wasReleased(m.Properties, at) { // a step back must not start the wait again
+		return delay{due: earlier(time.UnixMilli(at), time.Now())}, true
+	}
 	if !relative {
 		return delay{due: time.UnixMilli(at)}, true
 	}
@@ -80,6 +83,13 @@ func read(m *message.Message, levels message.DelayLevels, opened time.Time) (d d
 		due = fromOtherClock(m, clamp(at-m.StoreTimestamp, longest), opened)
 	}
 	return delay{due: due, relative: true}, true
+}
+
+// wasReleased reports whether a timer has released a message at or after a time, in ms since 1970.
+func wasReleased(properties []byte, at int64) bool {
+	text, _ := message.Property(properties, message.PropertyTimerDequeueMillis)
+	released, err := strconv.ParseInt(string(text), 10, 64)
+	return err == nil && released >= at
 }
 
 // fromOtherClock returns the end of a delay that began before a reboot or on another host. The wall clock decides,

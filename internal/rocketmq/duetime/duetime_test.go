@@ -3,11 +3,13 @@ package duetime
 import (
 	"fmt"
 	"maps"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -75,20 +77,25 @@ func TestMarkedDelayIgnoresClockSteps(t *testing.T) {
 	})
 }
 
-func TestMarkOutlastsTheProcessOnLinux(t *testing.T) {
-	_, _, shared := bootClock()
-	value, _ := message.Property(AppendMark(nil, time.Now().Add(time.Hour)), PropertyNotBefore)
-	defer func(w stopwatch) { watch = w }(watch)
-	watch = newStopwatch()
-	if end, ok := MarkedEnd(value); ok != shared || ok && time.Until(end).Round(10*time.Minute) != time.Hour {
-		t.Errorf("the delay ends at %v, known %t; want in an hour, known %t", end, ok, shared)
+func TestMarkIsTheUptimeOfTheBoot(t *testing.T) {
+	end, ok := MarkedEnd([]byte(clock.Boot() + ":" + strconv.FormatInt(int64(clock.Uptime(time.Now())+time.Hour), 10)))
+	if !ok || time.Until(end).Round(10*time.Minute) != time.Hour {
+		t.Errorf("the delay ends at %v, known %t; want in an hour", end, ok)
+	}
+}
+
+func TestReleasedMessageStaysDueAfterAStepBack(t *testing.T) {
+	then := strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10)
+	m := message.Message{Properties: message.AppendProperty(nil, message.PropertyTimerDeliverMillis, then)}
+	m.SetProperty(message.PropertyTimerDequeueMillis, then)
+	due, _ := Of(&m)
+	if due.After(time.Now()) {
+		t.Errorf("it waits again until %v", due)
 	}
 }
 
 func TestDelayFromAnotherBoot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		defer func(w stopwatch) { watch = w }(watch)
-		watch = newStopwatch()
 		time.Sleep(time.Hour) // as a slave
 		for age, want := range map[time.Duration]string{
 			20 * time.Second: remaining(40 * time.Second),
@@ -104,7 +111,7 @@ func TestDelayFromAnotherBoot(t *testing.T) {
 func FuzzForBroker(f *testing.F) {
 	for _, seed := range []string{
 		"DELAY=3", "TIMER_DELAY_SEC=9223372036854775807", "TIMER_DELIVER_MS=-9223372036854775808 SLUICE_NOT_BEFORE=x",
-		"TIMER_DELIVER_MS=1 SLUICE_NOT_BEFORE=" + watch.prefix + "9223372036854775807",
+		"TIMER_DELIVER_MS=1 SLUICE_NOT_BEFORE=" + clock.Boot() + ":9223372036854775807",
 	} {
 		f.Add(seed, int64(1))
 	}

@@ -56,3 +56,11 @@ func isVirtual(now time.Time) bool { return now == now.Round(0) } //nolint:reviv
 func IsSet(t time.Time) bool {
 	return !t.Before(earliestDate) || isVirtual(time.Now()) && !t.Before(virtualStart)
 }
+
+// AtLeastSet returns t, or the earliest date that a clock that has been set can show, if that is later.
+func AtLeastSet(t time.Time) time.Time {
+	if t.Before(earliestDate) {
+		return earliestDate
+	}
+	return t
+}

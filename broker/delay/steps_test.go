@@ -1,0 +1,90 @@
+package delay
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/testing/hostclock"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
+)
+
+//test:long
+func TestStepChangesNoDelay(t *testing.T) {
+	for _, step := range []time.Duration{20 * time.Second, -20 * time.Second, 8 * time.Hour, -8 * time.Hour} {
+		for _, when := range []string{"running", "stopped", "crash"} {
+			for _, edge := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%v %s %t", step, when, edge), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) { testStepChangesNoDelay(t, step, when, edge) })
+				})
+			}
+		}
+	}
+}
+
+func testStepChangesNoDelay(t *testing.T, step time.Duration, when string, edge bool) {
+	var h hostclock.Host
+	onHost := func(o *Options, so *spool.Options) {
+		o.Now, o.Monotonic, o.Sidecar, so.Clock = h.Now, true, edge, h.Restart()
+	}
+	s, began := start(t, t.TempDir(), onHost), time.Now()
+	recall := func(body string, delay time.Duration) {
+		t.Helper()
+		handle := message.RecallHandle{Topic: "t", Time: outOf(began.Add(delay).UnixMilli(), false) + 1, UniqueKey: "key-" + body}
+		outcome, err := s.Recall(t.Context(), handle, h.Now(), host)
+		if outcome != Recalled {
+			t.Fatalf("recall of %s: %v, %v", body, outcome, err)
+		}
+	}
+	wantAt := func(passed time.Duration, want ...string) {
+		t.Helper()
+		time.Sleep(passed - time.Since(began))
+		got := slices.Sorted(slices.Values(bodies(s.came())))
+		if !slices.Equal(got, want) {
+			t.Fatalf("after %v came %q, want %q", passed, got, want)
+		}
+	}
+	s.send(mail("a", message.PropertyDelay, "5"), in(time.Minute, "b"), in(50*time.Second, "x"), in(55*time.Second, "y"))
+	recall("x", 50*time.Second)
+	wantAt(5 * time.Second)
+	if when == "stopped" {
+		s.stop()
+	}
+	h.Set(step)
+	time.Sleep(1500 * time.Millisecond)
+	if when != "running" {
+		synctest.Wait()
+		dir := t.TempDir()
+		fixture.Must(t, os.CopyFS(dir, os.DirFS(s.dir)))
+		s.stop()
+		s = start(t, dir, onHost)
+	}
+	wantAt(10 * time.Second)
+	s.send(mail("c", message.PropertyDelay, "5"), in(time.Minute, "d"))
+	wantAt(45 * time.Second)
+	recall("y", 55*time.Second)
+	recall("y", 55*time.Second)
+	const margin = 20 * time.Millisecond
+	wantAt(time.Minute - margin)
+	wantAt(time.Minute+margin, "a", "b")
+	wantAt(70*time.Second-margin, "a", "b")
+	wantAt(70*time.Second+margin, "a", "b", "c", "d")
+	h.Set(9 * time.Hour)
+	wantAt(75*time.Second, "a", "b", "c", "d")
+	for _, m := range s.came() {
+		message.EachProperty(m.Properties, func(name, _ []byte) bool {
+			if isStepProperty(name) {
+				t.Errorf("%s came with %s", m.Body, name)
+			}
+			return true
+		})
+	}
+	if s.Figures().Waiting != 0 {
+		t.Errorf("the figures are %+v", s.Figures())
+	}
+}
