@@ -5,6 +5,9 @@ import (
 	"math/bits"
 	"slices"
 	"strconv"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 )
 
 // An order is what a group got last of a queue that it pops in order. Until all of it is
@@ -21,8 +24,9 @@ type order struct {
 	AttemptID string          `json:"a,omitempty"` // who repeats a pop with the same is not kept waiting
 
 	// Apache's broker ignores these.
-	Lease string  `json:"sluiceLease,omitempty"` // see lease.savedName
-	Done  []int64 `json:"sluiceDone,omitempty"`  // offsets after a gap that were acknowledged with popext.Strict
+	Lease  string  `json:"sluiceLease,omitempty"` // see lease.savedName
+	Done   []int64 `json:"sluiceDone,omitempty"`  // offsets after a gap that were acknowledged with popext.Strict
+	Marked popMark `json:"sluicePopped,omitzero"`
 
 	lease    *lease // takes the place of Invisible
 	limit    int64  // see lease.limitIn
@@ -31,6 +35,29 @@ type order struct {
 	// next is the group's committed offset as this order left it; popped is PopTime by the
 	// broker's own clock, which decides.
 	next, popped int64
+}
+
+// A popMark ties the time of a pop, by the clock of its process, to the monotonic clock of the boot.
+type popMark struct {
+	Time int64  `json:"time"`
+	Mark string `json:"mark"` // a duetime.Mark
+}
+
+func markAt(now int64) popMark { return popMark{now, duetime.Mark(time.Now())} }
+
+// restoreTimes converts an order that was just loaded to the clock of this process. Its dates stay after a reboot or a fail-over.
+func (o *order) restoreTimes() {
+	popped, sameBoot := duetime.MarkedEnd([]byte(o.Marked.Mark))
+	if !sameBoot {
+		o.popped, o.Marked = o.PopTime, popMark{}
+		return
+	}
+	o.popped = popped.UnixMilli()
+	step := o.popped - o.Marked.Time
+	o.Marked.Time, o.Last = o.popped, o.Last+step
+	for offset := range o.Visible {
+		o.Visible[offset] += step
+	}
 }
 
 // offset is that of message i.

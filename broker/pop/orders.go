@@ -65,11 +65,14 @@ func openOrders(fsys segment.FS, path string, log *slog.Logger, now time.Time, c
 		topic, group, _ := strings.Cut(name, "@")
 		for queue, o := range queues {
 			p := place{topic, group, queue}
-			// The clock may have been set back, and nobody is to wait for that.
-			if o == nil || len(o.Offsets) == 0 || len(o.Offsets) > maxMessages || o.PopTime > now.UnixMilli() {
+			if o == nil || len(o.Offsets) == 0 || len(o.Offsets) > maxMessages {
 				continue
 			}
-			o.next, o.popped = committed(p), o.PopTime
+			o.restoreTimes()
+			if o.popped > now.UnixMilli() { // the clock was set back, and nobody is to wait for that
+				continue
+			}
+			o.next = committed(p)
 			o.lease = leases.grant(o.Lease)
 			o.limit = o.lease.limitIn(longestRestored)
 			o.reached(o.next)

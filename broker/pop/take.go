@@ -319,6 +319,7 @@ func (t *taker) hide(l *lane, k *taken, before *order, next int64) bool {
 	if w.ordered {
 		k.order = before.follow(w.attempt, t.popTime, t.clock.now(), w.invisible, k.offsets, k.start)
 		k.order.setLease(held)
+		k.order.Marked = markAt(k.order.popped)
 		t.orders.set(k.place, k.order)
 		return true
 	}

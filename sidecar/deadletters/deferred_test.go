@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -132,5 +133,24 @@ func TestPowerCutNeitherLosesNorHastensADeferredMessage(t *testing.T) {
 			after.world = before
 			work(after)
 		}
+	})
+}
+
+func TestRelativeDelayOfALetterIgnoresItsDate(t *testing.T) {
+	inRig(t, Settings{}, func(_ *testing.T, r *rig) {
+		m, _ := order("a0")
+		until := time.Now().Add(90 * time.Second)
+		m.Properties = duetime.AppendMark(m.Properties, until)
+		r.must(nil, r.Defer(r.t.Context(), "core", m, until))
+		r.restart()
+		r.update(func() {
+			for _, e := range r.index.letters {
+				e.Due = e.Due.Add(8 * time.Hour) // as after a step back
+			}
+		})
+		r.settle()
+		r.want("0:delayed", "")
+		r.settle()
+		r.want("", "a0")
 	})
 }

@@ -1,0 +1,50 @@
+package sidecar
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/hostclock"
+	"github.com/sluicemq/sluice/sidecar/downlink"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+func TestStoredCommandExpires(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var clocks hostclock.Host
+		c, dir := rocketCommander(t), t.TempDir()
+		c.sub.To = "orders"
+		boot := func(senders map[string]upstream.Sender) *instance {
+			senders["core"] = c.sender()
+			return start(t, dir, senders, func(o *setup) {
+				withPolicy(streams.Policy{TTL: 72 * time.Hour})(o)
+				o.Downlinks, o.Spool.Clock = downlink.Settings{"d": c.sub}, clocks.Boot()
+			})
+		}
+		c.publish("short", "30s")
+		c.publish("long", "10m")
+		c.publish("plain", "")
+		s := boot(map[string]upstream.Sender{"local": cutOff{newScript(nil)}})
+		await(t, "the commands", func() bool { return s.downlink().Stored == 3 })
+		clocks.Set(time.Hour)
+		s.wantLocal("short", "long", "plain")
+		clocks.Set(0)
+		time.Sleep(30 * time.Second)
+		s.wantLocal("long", "plain")
+		s.stop()
+
+		clocks.Set(48 * time.Hour)
+		local := newScript(nil)
+		s = boot(map[string]upstream.Sender{"local": local})
+		time.Sleep(time.Second)
+		s.wantLocal("plain")
+		local.wantBodies(t, "orders/0", 1, []string{"plain"})
+		clocks.Set(96 * time.Hour)
+		time.Sleep(time.Second)
+		s.wantLocal()
+		if s.downlink().Expired != 3 {
+			t.Errorf("%d commands count as expired, want 3", s.downlink().Expired)
+		}
+	})
+}
