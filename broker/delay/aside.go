@@ -63,7 +63,7 @@ func (s *Scheduler) SetAside(m *message.Message) error {
 	if level > 0 {
 		level = min(level, s.o.Levels.Max())
 		err = readdress(m, message.TopicSchedule, int32(level-1), message.PropertyDelay, int64(level))
-		m.Properties = s.o.appendMark(m.Properties, propertyWaitsSince, 0)
+		m.Properties = s.o.appendMark(m.Properties, propertyWaitsSince, s.o.Now().UnixMilli())
 		return err
 	}
 	if err != nil || !a.wantsTimer() {
@@ -79,7 +79,7 @@ func (s *Scheduler) SetAside(m *message.Message) error {
 	}
 	err = readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(deliver, a.recall))
 	if a.relative() {
-		m.Properties = s.o.appendMark(m.Properties, duetime.PropertyNotBefore, deliver-now)
+		m.Properties = s.o.appendMark(m.Properties, duetime.PropertyNotBefore, deliver)
 	}
 	return err
 }

@@ -100,7 +100,7 @@ func (l *level) step(ctx context.Context) (rest time.Duration, err error) {
 		}
 		last = m.QueueOffset + 1
 		if due > now {
-			l.toTimer(&m, due, now)
+			l.toTimer(&m, due)
 		} else if !l.ripen(&m) {
 			continue
 		}
@@ -226,11 +226,11 @@ func (n *senders) home(o *Options, m *message.Message) bool {
 }
 
 // toTimer has a message wait on by the timer, when its place in the log has to go.
-func (l *level) toTimer(m *message.Message, due, now int64) {
+func (l *level) toTimer(m *message.Message, due int64) {
 	from := len(l.props)
 	l.props = appendLevel(l.props, m.Properties, l.number)
 	l.props = message.AppendProperty(l.props, message.PropertyTimerOutMillis, strconv.FormatInt(outOf(due, false), 10))
-	m.Properties = l.o.appendMark(l.props[from:len(l.props):len(l.props)], duetime.PropertyNotBefore, due-now)
+	m.Properties = l.o.appendMark(l.props[from:len(l.props):len(l.props)], duetime.PropertyNotBefore, due)
 	m.Topic, m.QueueID = message.TopicWheelTimer, 0
 }
 

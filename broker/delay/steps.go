@@ -40,12 +40,13 @@ func isStepProperty(name []byte) bool {
 	return string(name) == duetime.PropertyNotBefore || string(name) == propertyWaitsSince || string(name) == propertyFirstOut
 }
 
-// appendMark appends a property with the monotonic time in some milliseconds. Without space for it, the wall clock decides.
+// appendMark appends a property with the monotonic time of a date in ms since 1970. Without space for it, the wall clock decides.
 func (o *Options) appendMark(props []byte, name string, millis int64) []byte {
 	if !o.Monotonic || len(props) > message.MaxPropertiesLen-roomForWait-roomForMark {
 		return props
 	}
-	return message.AppendProperty(props, name, duetime.Mark(time.Now().Add(time.Duration(millis)*time.Millisecond)))
+	now := time.Now() // read first, so that a pause cannot look like a step forward
+	return message.AppendProperty(props, name, duetime.Mark(now.Add(time.UnixMilli(millis).Sub(o.Now()))))
 }
 
 // marked returns the time in such a property by the present wall clock, in ms since 1970. ok is false unless it is of this boot.
