@@ -34,7 +34,7 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 		Barrier:     s.topics.barrier,
 		Independent: s.topics.counts.keys.IsOriginQueue,
 		Ledger:      s.edge.Ledger,
-		Expiry:      s.expiry,
+		Commands:    s.expiry,
 		CopyAt:      s.edge.CopyAt,
 		Logger:      o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
 	}, sp)

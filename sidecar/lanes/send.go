@@ -273,7 +273,7 @@ func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message
 			return local, nil
 		}
 		return filtered, nil
-	case f.lane.set.o.Expiry.Withholds(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)):
+	case f.lane.set.o.Commands.Withholds(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)):
 		return filtered, nil
 	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keyOf(m.Properties), m.QueueOffset):
 		return superseded, nil

@@ -59,8 +59,8 @@ type Options struct {
 	Ledger func(upstream string) *upstream.Ledger
 	// CopyAt (may be nil) returns the message.Message.CopyID of the record at a log offset.
 	CopyAt func(logOffset int64) uint64
-	// Expiry (may be nil) leaves out the commands whose own time to live is over. They count as filtered.
-	Expiry *expiry.Judge
+	// Commands (may be nil) leaves out the commands whose own time to live is over. They count as filtered.
+	Commands *expiry.Judge
 	// GaveUp is streams.Table.GaveUp. Without it, a message that was given up just before a crash can look lost.
 	GaveUp func(upstream string, m *message.Message) bool
 	// Expiry holds back messages that may have expired, and brings back those that a wrong clock has expired.

@@ -105,7 +105,7 @@ func withoutFailovers(r *route, source forward.Source, from, to int64) (int64, i
 }
 
 func (s *Set) gaveUp(upstream string, m *message.Message) bool {
-	return s.o.GaveUp != nil && s.o.GaveUp(upstream, m) || s.o.Expiry.Expired(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties))
+	return s.o.GaveUp != nil && s.o.GaveUp(upstream, m) || s.o.Commands.Expired(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties))
 }
 
 func (s *Set) isLetter(upstream string, m *message.Message) bool {
