@@ -25,6 +25,8 @@ const (
 	missedCommands
 	refused
 	cloned
+	steppedClock // by any amount
+	wrongClock   // by enough to be reported, here or at the core
 )
 
 // causes has the events at a site, in this round and in the whole run.
@@ -68,6 +70,9 @@ var alarms = map[string]cause{
 	"join-pending":    joining,
 	"join-needed":     refused | cloned,
 	replacedCode:      refused,
+	clockWrongCode:    wrongClock,
+	clocksDifferCode:  wrongClock,
+	timestampsCode:    steppedClock,
 }
 
 // fleetAlarms is the same for the problems that stay in the list of edges for a day.
@@ -123,6 +128,11 @@ func (s *soak) healthy(time.Time) (all error) {
 			}
 			if p.Code == replacedCode {
 				all = errors.Join(all, h.command("status", "dismiss", p.Subject, "--yes"))
+			}
+			if p.Code == timestampsCode {
+				s.must(h.falseAlarm())
+				h.logf("the operator dismisses: %v", h.describe(p))
+				all = errors.Join(all, h.command("status", "dismiss", "timestamps", "--yes"))
 			}
 			if p.Code != health.Standby.Code {
 				all = errors.Join(all, h.describe(p))

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"sync"
-	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/test/soak/ledger"
@@ -83,7 +82,7 @@ func (c *consumer) readQueue(ctx context.Context, q client.Queue) error {
 }
 
 func (c *consumer) record(queue ledger.Queue, m *client.Message) {
-	r := ledger.Record{Site: c.site.name, Queue: queue, Offset: m.QueueOffset, Stored: time.UnixMilli(min(m.StoreTimestamp, time.Now().UnixMilli()))}
+	r := ledger.Record{Site: c.site.name, Queue: queue, Offset: m.QueueOffset, Stored: c.site.storedAt(m.StoreTimestamp)}
 	if _, err := fmt.Sscan(string(m.Body), &r.ID); err != nil || !bytes.Equal(m.Body, body(r.ID)) {
 		c.site.fatalf("%+v has the damaged body %q", r, m.Body)
 	}

@@ -56,7 +56,11 @@ func (at *site) hasGapRecord() (found bool, err error) {
 		if gap.Topic != commands || gap.Cause != "source-deleted" {
 			at.fatalf("false alarm: %s has the gap record %+v", at.name, gap)
 		}
-		found = found || gap.Until.After(at.settled)
+		version := gap.Until.UnixMilli() // by the edge's clock, so it cannot tell the round
+		if at.gapsSeen[version].IsZero() {
+			at.gapsSeen[version] = time.Now()
+		}
+		found = found || at.gapsSeen[version].After(at.settled)
 	}
 	return found, err
 }

@@ -21,11 +21,12 @@ import (
 
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/test/harness/netns"
+	"github.com/sluicemq/sluice/test/soak/wallclock"
 )
 
 const diskSize = 128 << 20
 
-// A host is a machine with its own network namespace, boot id, monotonic clock and disk. It runs one process.
+// A host is a machine with its own network namespace, boot id, clocks and disk. It runs one process.
 // Only the goroutine that injects its site's faults changes it.
 type host struct {
 	*run
@@ -35,9 +36,10 @@ type host struct {
 	disk  *harness.LossyDisk
 	moves int // of the data directory
 	admin *http.Client
+	clock *wallclock.Clock
 
 	boots  *rand.Rand
-	booted int64                         // seconds of the real monotonic clock
+	booted atomic.Int64                  // seconds of the real monotonic clock
 	child  atomic.Pointer[harness.Child] // nil unless the process should respond
 }
 
@@ -46,6 +48,9 @@ func newHost(at *site, name string) *host {
 	h.disk = harness.NewLossyDisk(h.t, h.random("disk of "+name), h.dataName())
 	h.admin = h.HTTPClient()
 	h.admin.Timeout = requestTimeout
+	var err error
+	h.clock, err = wallclock.New(h.file(".clock"))
+	h.must(err)
 	h.boot()
 	return h
 }
@@ -65,7 +70,8 @@ func (h *host) boot() {
 	h.must(os.WriteFile(h.file(".boot"), []byte(id), 0o644))
 	var now unix.Timespec
 	h.must(unix.ClockGettime(unix.CLOCK_MONOTONIC, &now))
-	h.booted, _ = now.Unix()
+	seconds, _ := now.Unix()
+	h.booted.Store(seconds)
 	h.disk.FS.SetSize(diskSize)
 	h.Plug()
 }
@@ -90,10 +96,11 @@ func (h *host) launch() {
 	h.configure()
 	args := []string{"--mount", "--propagation", "slave"}
 	if hasTimeNamespaces() {
-		args = append(args, "--time", fmt.Sprint("--monotonic=", -h.booted), fmt.Sprint("--boottime=", -h.booted))
+		args = append(args, "--time", fmt.Sprint("--monotonic=", -h.booted.Load()), fmt.Sprint("--boottime=", -h.booted.Load()))
 	}
 	const script = `mount --bind "$1.boot" /proc/sys/kernel/random/boot_id && exec "$0" run -c "$1.yaml" >>"$1.log" 2>&1`
 	cmd := exec.Command("unshare", append(args, "sh", "-c", script, harness.Binary(), h.file(""))...)
+	cmd.Env = h.clock.Environ()
 	child := h.Launch(func() *harness.Child { return harness.Spawn(h.t, h.name, cmd) })
 	h.child.Store(child)
 	h.background.Go(func() {
@@ -170,6 +177,7 @@ func (h *host) sluice(args ...string) ([]byte, error) {
 	defer cancel()
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, harness.Binary(), args...)
+	cmd.Env = h.clock.Environ()
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := h.Do(cmd.Run); err != nil {
 		return nil, fmt.Errorf("%s: sluice %v: %w: %s%s", h.name, args, err, &stdout, &stderr)

@@ -114,9 +114,9 @@ func (s *soak) startEdges() {
 	}
 }
 
-// issueToken makes the edge's only token, which has one use.
+// issueToken makes the edge's only token, which has one use and outlasts the nights.
 func (at *site) issueToken() {
-	token, err := at.core.hosts[0].sluice("edge", "token", "-c", at.path("init.yaml"), "--id", at.name)
+	token, err := at.core.hosts[0].sluice("edge", "token", "-c", at.path("init.yaml"), "--id", at.name, "--expires", "87600h")
 	at.must(err)
 	at.token = token
 	at.installToken()

@@ -7,18 +7,22 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/testing/testbin"
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/soak/wallclock"
 )
 
 var (
 	durationFlag = flag.Duration("duration", 2*time.Minute, "how long new rounds of faults begin")
 	seedFlag     = flag.Uint64("seed", 0, "seed of the faults, the messages and the power cuts; 0 takes a fresh one")
 	faultsFlag   = flag.String("faults", "", "regular expression that selects faults by name")
-	binaryFlag   = flag.String("binary", "", "absolute path of the program to test; default: build this tree")
+	binaryFlag   = flag.String("binary", "", "absolute path of the program to test, without faults of clocks; default: build this tree")
 	logsFlag     = flag.String("logs", "../../bin/soak", "directory in which a failure leaves its logs and disks")
 )
 
@@ -28,11 +32,19 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "cannot enter a mount namespace:", err)
 		os.Exit(1)
 	}
-	if *binaryFlag == "" {
-		os.Exit(harness.Main(m))
-	}
-	harness.UseBinary(*binaryFlag)
 	os.Exit(m.Run())
+}
+
+// chooseBinary builds this tree with clocks that can be set, unless a flag names a program. It returns the possible faults.
+func chooseBinary(t *testing.T) []fault {
+	if *binaryFlag != "" {
+		harness.UseBinary(*binaryFlag)
+		return faults
+	}
+	path, err := wallclock.Build(t.TempDir(), testbin.Sluice.Package)
+	fixture.Must(t, err)
+	harness.UseBinary(path)
+	return slices.Concat(faults, clockFaults)
 }
 
 // enterMountNamespace restarts the program in a mount namespace of its own, so that no mount outlives it.

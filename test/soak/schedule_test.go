@@ -25,7 +25,10 @@ type step struct {
 }
 
 // A round has the steps of each site. Sites take their steps at the same time, and do not wait for recovery between them.
-type round map[*site][]step
+type round struct {
+	first *step // a fault of all sites, or nil
+	steps map[*site][]step
+}
 
 // A planner deals steps from a shuffled deck, so that a run has every fault at every site before it repeats the deck.
 // Its rounds depend only on the seed.
@@ -34,11 +37,11 @@ type planner struct {
 	all, deck []step
 }
 
-func (s *soak) newPlanner() *planner {
+func (s *soak) newPlanner(possible []fault) *planner {
 	selected, err := regexp.Compile(*faultsFlag)
 	s.must(err)
 	p := &planner{rng: s.random("schedule")}
-	for _, f := range faults {
+	for _, f := range possible {
 		for _, at := range s.sites() {
 			if at.kind&f.at != 0 && selected.MatchString(f.name) {
 				p.all = append(p.all, slices.Repeat([]step{{site: at, fault: f}}, f.weight)...)
@@ -52,7 +55,7 @@ func (s *soak) newPlanner() *planner {
 }
 
 func (p *planner) nextRound() round {
-	r := round{}
+	r := round{steps: map[*site][]step{}}
 	for range faultsPerRound {
 		if len(p.deck) == 0 {
 			p.deck = slices.Clone(p.all)
@@ -62,25 +65,36 @@ func (p *planner) nextRound() round {
 		p.deck = slices.Delete(p.deck, i, i+1)
 		st.pause, st.hold = upTo(p.rng, maxPause), upTo(p.rng, maxHold)
 		st.rng = rand.New(rand.NewPCG(p.rng.Uint64(), 0))
-		r[st.site] = append(r[st.site], st)
+		if st.fault.at&everywhere != 0 {
+			r.first = &st
+			break // it takes as long as several others
+		}
+		r.steps[st.site] = append(r.steps[st.site], st)
 	}
 	return r
 }
 
 // inject returns when all faults of a round have ended.
 func (s *soak) inject(r round) {
+	if r.first != nil {
+		r.first.take()
+	}
 	var sites sync.WaitGroup
-	for _, steps := range r {
+	for _, steps := range r.steps {
 		sites.Go(func() {
 			for _, st := range steps {
-				s.sleep(st.pause)
-				st.note("begins")
-				st.fault.inject(st)
-				st.note("has ended")
+				st.take()
 			}
 		})
 	}
 	sites.Wait()
+}
+
+func (st step) take() {
+	st.sleep(st.pause)
+	st.note("begins")
+	st.fault.inject(st)
+	st.note("has ended")
 }
 
 func (st step) note(text string) { st.logf("%-6s %s: %s", st.name, st.fault.name, text) }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/test/harness/netns"
@@ -23,6 +24,9 @@ const (
 	pair        // two sidecars and a witness
 	single      // an edge of one host
 	steady      // an edge of one host whose process is never restarted, so that its leaks add up
+
+	// everywhere marks a fault that also hits all other sites, so that none may overlap with it.
+	everywhere
 
 	replicated  = core | pair
 	restartable = core | pair | single
@@ -40,6 +44,8 @@ type site struct {
 	spare  *host   // runs the clones of a single edge
 	causes causes
 
+	gapsSeen map[int64]time.Time // when each version of a gap record was first read
+
 	config  string // template
 	token   []byte
 	reloads int
@@ -55,7 +61,7 @@ type site struct {
 }
 
 func (s *soak) newSite(name string, k kind, config string, hosts ...string) *site {
-	at := &site{soak: s, name: name, kind: k, config: config, app: s.network.AddHost()}
+	at := &site{soak: s, name: name, kind: k, config: config, app: s.network.AddHost(), gapsSeen: map[int64]time.Time{}}
 	at.consumer = &consumer{site: at, next: ledger.Offsets{}, oldest: ledger.Offsets{}}
 	for _, name := range hosts {
 		h := newHost(at, name)

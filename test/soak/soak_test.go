@@ -4,6 +4,7 @@ package soak
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,6 +22,7 @@ type soak struct {
 	settled time.Time      // the end of the last round's checks
 	fetched ledger.Offsets // of the core; no edge needs a command before them
 	peaks   map[string]int // by the name of a resource
+	nights  atomic.Int64   // their total length in ns
 	// backups is held for reading while the backup of an edge is in use. Two rotations would outdate its key.
 	backups sync.RWMutex
 }
@@ -43,9 +45,11 @@ var checks = []struct {
 	{"every message, or a report of the gap at both ends", (*soak).delivered},
 	{"a status without problems", (*soak).healthy},
 	{"resources within their limits", (*soak).bounded},
+	{"the consumers", (*soak).caughtUp},
 }
 
 func TestSoak(t *testing.T) {
+	possible := chooseBinary(t)
 	s := &soak{run: newRun(t), peaks: map[string]int{}}
 	s.layOut()
 	defer s.finish()
@@ -59,7 +63,7 @@ func TestSoak(t *testing.T) {
 	defer stopTraffic()
 	s.settle()
 
-	plan := s.newPlanner()
+	plan := s.newPlanner(possible)
 	for end := time.Now().Add(*durationFlag); time.Now().Before(end); {
 		s.inject(plan.nextRound())
 		s.settle()

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
@@ -16,9 +17,14 @@ type status struct {
 	Roles       []string
 	Health      []health.Problem
 	Undelivered struct{ Total int64 }
-	Upstreams   []struct{ Sender struct{ Uncertain int64 } }
+	Upstreams   []upstreamStatus
 	Sidecar     replicaStatus `json:"replication"`
 	Broker      replicaStatus `json:"broker_replication"`
+}
+
+type upstreamStatus struct {
+	OldestAge time.Duration `json:"oldest_age_ns"`
+	Sender    struct{ Uncertain int64 }
 }
 
 type replicaStatus struct {

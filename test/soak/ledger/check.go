@@ -32,7 +32,7 @@ func (l *Ledger) Violations() error {
 			misdirected.add(r.Site, e)
 		case r != first && !e.mayRepeat:
 			repeated.add(r.Site, e)
-		case e.Delay > 0 && r.Stored.Add(rounding).Before(e.due()):
+		case e.Delay > 0 && r.Stored.Add(rounding).Before(e.due()) && !slices.ContainsFunc(l.waivers, e.waivedBy):
 			early.add(r.Site, e)
 		case r.ID < newest[key] && e.orderedAt(r.Site):
 			reordered.add(r.Site, e)

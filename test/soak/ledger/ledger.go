@@ -78,6 +78,7 @@ type Ledger struct {
 	mu      sync.Mutex
 	entries []*entry // by ID
 	records []Record // in the order of reading
+	waivers []*Waiver
 }
 
 // Send records a message before its first attempt.

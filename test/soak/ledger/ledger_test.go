@@ -155,3 +155,27 @@ func TestFlowsNeedsANewMessage(t *testing.T) {
 		t.Error("an old or undelivered message counts")
 	}
 }
+
+func TestWaivers(t *testing.T) {
+	const early = "1 released early"
+	for name, c := range map[string]struct {
+		waive func(*Ledger)
+		want  string
+	}{
+		"at the source":      {func(l *Ledger) { l.Waive("edge", false, start) }, ""},
+		"at a relay":         {func(l *Ledger) { l.Waive("core", true, start) }, ""},
+		"at a mere receiver": {func(l *Ledger) { l.Waive("core", false, start) }, early},
+		"closed meanwhile":   {func(l *Ledger) { l.Waive("edge", false, start).Close(start.Add(time.Second)) }, ""},
+		"closed before":      {func(l *Ledger) { l.Waive("edge", false, start.Add(-time.Hour)).Close(start) }, early},
+		"opened afterwards":  {func(l *Ledger) { l.Waive("edge", false, start.Add(5*time.Second)) }, early},
+		"withdrawn":          {func(l *Ledger) { l.Waive("edge", false, start).Withdraw() }, early},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHistory(t)
+			h.acknowledge(delayed(5 * time.Second))
+			h.store("core", 0)
+			c.waive(&h.Ledger)
+			h.expect(c.want)
+		})
+	}
+}
