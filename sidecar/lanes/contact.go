@@ -64,7 +64,7 @@ func (c *contact) resumeLocked() {
 // shareTime lets the upstream confirm or contradict this host's clock, until the sender is retired.
 func (s *sender) shareTime(c *clock.Clock, upstream string) {
 	if s.Link != nil {
-		context.AfterFunc(s.life, s.Link.ShareTime(c, "upstream "+upstream))
+		context.AfterFunc(s.life, s.Link.ShareTime(c, clock.UpstreamPrefix+upstream))
 	}
 }
 

@@ -52,6 +52,22 @@ func TestOtherClocksConfirmOrContradict(t *testing.T) {
 	}
 }
 
+func TestReplicasDoNotOutvoteAllUpstreams(t *testing.T) {
+	onHost(t, func(t *testing.T, h *hostclock.Host) {
+		h.Set(-day)
+		c := h.Boot()
+		c.Observe("replica 2", h.Now(), 0)
+		c.Observe("upstream core", time.Now(), 0)
+		if c.Read().Wall.Confirmed || c.Fault() != (clock.Fault{Ahead: -day, Of: "upstream core"}) {
+			t.Errorf("got %+v", c.Fault())
+		}
+		c.Observe("upstream other", h.Now(), 0)
+		if !c.Read().Wall.Confirmed {
+			t.Errorf("with an upstream that agrees: %+v", c.Fault())
+		}
+	})
+}
+
 func TestTimeServiceOutranksAnUpstream(t *testing.T) {
 	onHost(t, func(t *testing.T, h *hostclock.Host) {
 		h.Synchronize()

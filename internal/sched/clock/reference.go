@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// UpstreamPrefix begins the name of an upstream's clock.
+const UpstreamPrefix = "upstream "
+
 const (
 	// referenceLife is how long another clock is followed from one observation. A poor crystal drifts by 10 s in it.
 	referenceLife = 24 * time.Hour
@@ -114,9 +117,24 @@ func (c *Clock) judgeLocked(now time.Duration) {
 			agreeing, synchronized = agreeing+1, synchronized || name == kernelName
 		}
 	}
-	c.wall.Confirmed = !fault.Unset && (synchronized || agreeing > 0 && 2*agreeing >= len(c.references))
+	c.wall.Confirmed = !fault.Unset && (synchronized || agreeing > 0 && 2*agreeing >= len(c.references) && !c.upstreamsObjectLocked())
 	if c.wall.Confirmed {
 		fault, c.saved = Fault{}, Setting{}
 	}
 	c.best, c.fault, c.judgedAt = c.best.Then(c.wall, now), fault, now
+}
+
+// upstreamsObjectLocked reports whether upstreams have told their times, and none agrees. Replicas cannot outvote that:
+// the hosts of a site lose power together, and then boot with the same wrong time.
+func (c *Clock) upstreamsObjectLocked() (object bool) {
+	for name, r := range c.references {
+		if !strings.HasPrefix(name, UpstreamPrefix) {
+			continue
+		}
+		if c.wall.AheadOf(r.Setting).Abs() < Tolerance {
+			return false
+		}
+		object = true
+	}
+	return object
 }
