@@ -7,11 +7,11 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
-	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // Edges returns the table of the sidecars that forward to this broker. It stays empty in a sidecar's engine.
@@ -44,7 +44,7 @@ func limiterOf(table *fleet.Table, c *remoting.Conn) *fleet.Limiter {
 // edgeHandlers serve requests 7304 to 7306 (docs/reference/protocol.md, "Edge reports").
 type edgeHandlers struct {
 	table *fleet.Table
-	clock *clock.Clock
+	spool *spool.Spool // nil where only the codes of the routes are needed
 }
 
 func (h edgeHandlers) routes() remoting.Table {
@@ -70,7 +70,7 @@ func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.
 		return nil, protocol.Errorf(protocol.SystemError, "%v", err)
 	}
 	resp := handler.Success()
-	resp.Body = fleet.TellTime(h.clock)
+	resp.Body = fleet.TellTime(h.spool.Clock())
 	return limiterOf(h.table, c).Announce(resp), nil
 }
 

@@ -146,7 +146,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 	if p.lander != nil { // 7301 to 7306, 7309 to 7319
 		announced.edges = p.lander.edges
 		maps.Copy(table, p.lander.routes())
-		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool.Clock()}.routes())
+		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool}.routes())
 		maps.Copy(table, managementHandlers{p.lander.edges, p.access}.routes())
 		maps.Copy(table, p.access.EnrollmentRoutes())
 		maps.Copy(table, p.access.AdmissionRoutes(p.lander.edges))
