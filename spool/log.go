@@ -7,6 +7,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
 
 // Append assigns offsets and a store time to all messages of a batch and writes them. It returns the
@@ -28,6 +29,13 @@ func (s *Spool) AppendPart(b *Batch, from, to int) error {
 
 // Clock returns the clock of the spool and of the parts that are built on it.
 func (s *Spool) Clock() *clock.Clock { return s.dir.Clock }
+
+// A ClockChange says that the records from a log offset on get their store times from a new setting of the wall clock.
+type ClockChange = commitlog.ClockChange
+
+// WatchClock calls f now, and then before the first append after each step of the wall clock. Appends wait for f, which
+// replaces an earlier one.
+func (s *Spool) WatchClock(f func(ClockChange)) { s.log.WatchClock(f) }
 
 // Activity paces the housekeeping of the parts that are built on the spool. Appends and moves of cursors count as work.
 func (s *Spool) Activity() *wake.Activity { return &s.dir.Activity }

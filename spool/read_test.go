@@ -258,8 +258,8 @@ func TestOffsetByTime(t *testing.T) {
 		if got := s.EarliestStoreTime(q); got != 100 {
 			t.Errorf("earliest store time %d", got)
 		}
-		if got := s.EarliestStoreTime(s.Queue("Back", 0)); got != 300 {
-			t.Errorf("store time went back to %d", got)
+		if got := s.EarliestStoreTime(s.Queue("Back", 0)); got != 301 {
+			t.Errorf("store time %d after a small step back, want 301", got)
 		}
 		if got := s.EarliestStoreTime(s.Queue("TopicTest", 5)); got != -1 {
 			t.Errorf("earliest of an empty queue %d", got)

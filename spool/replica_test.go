@@ -253,7 +253,8 @@ func TestPromotedFollowerContinues(t *testing.T) {
 		follower := openRole(t, o, Follower)
 		ship(t, leader, follower, 5000)
 		shutDown(t, follower, false)
-		o.Now = func() time.Time { return time.Now().Add(-time.Minute) }
+		newest := leader.StoreTime(leader.Queue("keyed", 0), 299)
+		o.Now = func() time.Time { return time.UnixMilli(newest - 500) }
 		s := openRole(t, o, Standalone)
 		start(t, s)
 		must(t, putLight(t, s, "later", "%LMQ%a"))

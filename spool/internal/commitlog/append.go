@@ -9,13 +9,9 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-const (
-	// maxUnflushed bounds how far End is ahead of Flushed when an append starts under synchronous
-	// flush. Recovery relies on it; see maxTornBytes.
-	maxUnflushed = 16 << 20
-	// maxClockLag is how far the wall clock may be behind the newest record before the store time follows it back.
-	maxClockLag = time.Hour
-)
+// maxUnflushed bounds how far End is ahead of Flushed when an append starts under synchronous
+// flush. Recovery relies on it; see maxTornBytes.
+const maxUnflushed = 16 << 20
 
 // A writer appends records to the log. Its mutex is the append lock.
 type writer struct {
@@ -26,6 +22,7 @@ type writer struct {
 	segment   *segment.Segment
 	end       int64 // offset of the next record
 	storeTime int64 // of the newest record, ms
+	clock     writerClock
 	rawBuf    []byte
 	sharedBuf []byte // for writeMembers
 
@@ -123,7 +120,7 @@ func (w *writer) appendLocked(b *Batch, from, to int, ordered bool) (first error
 		b.fail(from, to, err)
 		return err
 	}
-	w.advanceStoreTime(b.reserve)
+	w.advanceStoreTime()
 	size := len(b.buf)
 	b.buf = append(b.buf, padding[:]...) // see writeRun
 	for i := from; i < to; {
@@ -141,24 +138,6 @@ func (w *writer) appendLocked(b *Batch, from, to int, ordered bool) (first error
 	}
 	b.buf = b.buf[:size]
 	return first
-}
-
-// advanceStoreTime sets the store time of the next records. It never decreases within a segment: it
-// stands still while the clock is slightly behind. If the clock is far behind, the earlier records
-// had a wrong time, and a new segment starts with the right one.
-func (w *writer) advanceStoreTime(r Reserve) {
-	now := w.log.dir.Now().UnixMilli()
-	if now < w.storeTime-maxClockLag.Milliseconds() && w.end > w.segment.Base() {
-		if err := w.roll(r, 0); err != nil {
-			w.log.logger.Warn("the clock is behind, but no new segment can start; the store time stands still", "err", err)
-		}
-	}
-	if now < w.storeTime && w.end == w.segment.Base() {
-		w.log.logger.Warn("store time goes back", "from", w.storeTime, "to", now, "offset", w.end)
-		w.log.clockStepAt.Store(w.end)
-		w.storeTime = now
-	}
-	w.storeTime = max(w.storeTime, now)
 }
 
 // appendRun writes as many of the entries [i, to) as fit into one segment. It returns the index

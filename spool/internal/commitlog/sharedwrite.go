@@ -130,7 +130,7 @@ func (w *writer) appendMembers(leader *Batch) {
 		failMembers(leader, err)
 		return
 	}
-	w.advanceStoreTime(NoReserve)
+	w.advanceStoreTime()
 	size := int64(0)
 	for b := leader; b != nil; b = b.member.next {
 		size += int64(len(b.records(b.member.from, b.member.to)))

@@ -19,6 +19,8 @@ type Space interface {
 	// NextSegment makes the next segment ready for a batch that needs it, and will first write groupBytes there.
 	// It is called under the append lock.
 	NextSegment(r Reserve, groupBytes int64) error
+	// EnsureNext is NextSegment for a segment that no batch needs, so a lack of space rejects no append.
+	EnsureNext(Reserve) error
 	// PrepareSegment makes the next segment ready ahead of time, if that is due and allowed.
 	PrepareSegment() error
 	// MayFill reports whether the disk has space for a step of filling the active or the next segment with zeros.

@@ -62,6 +62,7 @@ type countingSpace struct {
 }
 
 func (*countingSpace) Admit(commitlog.Reserve) error { return nil }
+func (*countingSpace) EnsureNext(Reserve) error      { return nil }
 func (*countingSpace) MayFill(bool) bool             { return false }
 func (s *countingSpace) PrepareSegment() error {
 	s.rounds.Add(1)

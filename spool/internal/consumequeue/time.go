@@ -1,9 +1,7 @@
 package consumequeue
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 	"sort"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -17,7 +15,7 @@ func (s *Store) OffsetByTime(q *Queue, ms int64, upper bool) (int64, error) {
 	for {
 		hi := q.CommittedMax()
 		lo := q.Min()
-		at, err := s.searchSpans(q, lo, max(lo, hi), ms, upper)
+		at, _, err := s.searchSpan(q, record.Span{From: s.log.Begin(), To: s.log.ClockStepAt()}, lo, max(lo, hi), ms, upper)
 		if err == nil {
 			return at, nil
 		}
@@ -28,43 +26,33 @@ func (s *Store) OffsetByTime(q *Queue, ms int64, upper bool) (int64, error) {
 	}
 }
 
-// searchSpans is OffsetByTime for offsets [lo, hi).
-func (s *Store) searchSpans(q *Queue, lo, hi, ms int64, upper bool) (int64, error) {
-	if s.log.ClockStepAt() <= s.log.Begin() {
-		at, _, err := s.searchTime(q, lo, hi, ms, upper)
-		return at, err
+// searchSpan is searchTime for offsets whose store time may decrease at the start of each segment in (span.From, span.To].
+// That includes deleted segments, from which records may be retained.
+func (s *Store) searchSpan(q *Queue, span record.Span, lo, hi, ms int64, upper bool) (at int64, ok bool, err error) {
+	size := s.log.SegmentBytes()
+	first, last := span.From/size+1, span.To/size
+	if first > last || lo == hi {
+		return s.searchTime(q, lo, hi, ms, upper)
 	}
-	spans := s.monotonicSpans()
+	boundary := (first + last) / 2 * size
+	middle, err := s.searchLogOffset(q, lo, hi, boundary)
+	if err != nil {
+		return middle, false, err
+	}
+	halves := [2]struct {
+		span   record.Span
+		lo, hi int64
+	}{{record.Span{From: span.From, To: boundary - 1}, lo, middle}, {record.Span{From: boundary, To: span.To}, middle, hi}}
 	if upper {
-		slices.Reverse(spans)
+		halves[0], halves[1] = halves[1], halves[0]
 	}
-	for _, span := range spans {
-		from, fromErr := s.searchLogOffset(q, lo, hi, span.From)
-		to, toErr := s.searchLogOffset(q, from, hi, span.To)
-		if err := errors.Join(fromErr, toErr); err != nil {
-			return from, err
-		}
-		if at, ok, err := s.searchTime(q, from, to, ms, upper); ok || err != nil {
-			return at, err
+	for _, half := range halves {
+		at, ok, err = s.searchSpan(q, half.span, half.lo, half.hi, ms, upper)
+		if ok || err != nil {
+			break
 		}
 	}
-	if upper {
-		return lo, nil
-	}
-	return hi, nil
-}
-
-// monotonicSpans divides the log into parts in which the store time never decreases. It decreases only
-// between segments. Among retained records, only the last such place is known.
-func (s *Store) monotonicSpans() []record.Span {
-	segs := s.log.Segments().Segments()
-	base := segs[0].Base()
-	step := min(s.log.ClockStepAt(), base)
-	spans := []record.Span{{From: s.log.Begin(), To: step}, {From: step, To: base}}
-	for _, seg := range segs {
-		spans = append(spans, record.Span{From: seg.Base(), To: seg.End()})
-	}
-	return spans
+	return at, ok, err
 }
 
 // searchTime is OffsetByTime for offsets [lo, hi) with non-decreasing store times. ok is false if there is no such message.

@@ -94,5 +94,6 @@ type unlimited struct{}
 func (unlimited) Admit(commitlog.Reserve) error              { return nil }
 func (unlimited) NextSegment(commitlog.Reserve, int64) error { return nil }
 func (unlimited) PrepareSegment() error                      { return nil }
+func (unlimited) EnsureNext(commitlog.Reserve) error         { return nil }
 func (unlimited) MayFill(bool) bool                          { return false }
 func (unlimited) Usage() string                              { return "no limit" }
