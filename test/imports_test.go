@@ -111,7 +111,7 @@ var neighbours = map[string][]string{
 	"sidecar":                         {"sidecar/...", "internal/observe/console/source"},
 	"internal/observe/console/source": {"sidecar/deadletters", "sidecar/status", "sidecar/streams"},
 	"sidecar/ingest":                  {"sidecar/internal/expiry", "sidecar/streams"},
-	"sidecar/lanes":                   {"sidecar/internal/expiry", "sidecar/deadletters", "sidecar/streams"},
+	"sidecar/lanes":                   {"sidecar/internal/expiry", "sidecar/internal/timestamps", "sidecar/deadletters", "sidecar/streams"},
 	"sidecar/simulate":                {"sidecar/lanes", "sidecar/status", "sidecar/streams"},
 	"sidecar/status":                  {"sidecar/deadletters", "sidecar/downlink", "sidecar/ingest", "sidecar/lanes", "sidecar/streams"},
 	"sidecar/web":                     {"sidecar/ingest"},

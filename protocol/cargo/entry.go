@@ -37,7 +37,7 @@ func AppendEntry(dst []byte, m *message.Message, fingerprint int64) []byte {
 	be := binary.BigEndian
 	dst = be.AppendUint64(dst, uint64(m.QueueOffset))
 	dst = be.AppendUint64(dst, uint64(fingerprint))
-	dst = be.AppendUint64(dst, uint64(m.BornTimestamp))
+	dst = be.AppendUint64(dst, uint64(m.CorrectedBornTime()))
 	dst = be.AppendUint32(dst, uint32(m.Flag))
 	dst = be.AppendUint32(dst, uint32(m.SysFlag&Flags))
 	dst = be.AppendUint32(dst, uint32(len(m.Body)))

@@ -66,7 +66,19 @@ type Message struct {
 	// CopyID tells apart the copies of a cloned store. It is not part of a record: a sidecar sets it
 	// before it forwards the message. Zero means unknown.
 	CopyID uint64
+	// BornShift and StoreShift are the ms by which a sidecar corrects the two times when it forwards the message.
+	// They are not part of a record, and whatever identifies the message ignores them.
+	BornShift, StoreShift int64
 }
+
+// BornAtInput is the PreparedTransactionOffset of a message whose born time is from a sidecar's input, not from its producer.
+const BornAtInput = -1
+
+// CorrectedBornTime returns the born time that an upstream gets, in ms since 1970.
+func (m *Message) CorrectedBornTime() int64 { return m.BornTimestamp + m.BornShift }
+
+// CorrectedStoreTime returns the store time that an upstream gets, in ms since 1970.
+func (m *Message) CorrectedStoreTime() int64 { return m.StoreTimestamp + m.StoreShift }
 
 // Property returns the value of one property and whether it is there.
 func (m *Message) Property(name string) (string, bool) {

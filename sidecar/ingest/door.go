@@ -64,7 +64,7 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 	}
 	t := drafts.Get().(*draft)
 	defer func() { clear(t.messages); drafts.Put(t) }()
-	if err := t.fill(messages); err != nil {
+	if err := t.fill(messages, d.o.now().UnixMilli()); err != nil {
 		return nil, err
 	}
 	if origins != nil {
@@ -91,25 +91,32 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 	return stored, err
 }
 
-func (t *draft) fill(messages []Message) error {
+// now returns the time by the clock of the store times.
+func (o *Options) now() time.Time {
+	if o.Spool == nil {
+		return time.Now()
+	}
+	return o.Spool.Clock().Now()
+}
+
+func (t *draft) fill(messages []Message, now int64) error {
 	t.messages, t.properties, t.bytes = t.messages[:0], t.properties[:0], 0
 	t.marks = appendMarks(t.marks[:0], messages)
-	now := time.Now().UnixMilli()
 	for i := range messages {
 		m := &messages[i]
 		if err := m.Check(); err != nil {
 			return protocol.Errorf(protocol.MessageIllegal, "%v", err)
 		}
-		from, born := len(t.properties), m.BornTimestamp
+		from, born, marker := len(t.properties), m.BornTimestamp, int64(0)
 		if born == 0 || !message.ValidTimestamp(born) {
-			born = now
+			born, marker = cmp.Or(m.Received, now), message.BornAtInput
 		}
 		t.scratch = m.encode(t.scratch)
 		t.properties = append(t.properties, t.scratch...)
 		t.bytes += int64(len(m.Body))
 		t.messages = append(t.messages, message.Message{
 			QueueID: -1, Body: m.Body, Properties: slices.Clip(t.properties[from:]), Flag: m.Flag,
-			SysFlag: m.SysFlag & (message.Compressed | message.CompressionMask), BornTimestamp: born,
+			SysFlag: m.SysFlag & (message.Compressed | message.CompressionMask), BornTimestamp: born, PreparedTransactionOffset: marker,
 		})
 	}
 	return nil

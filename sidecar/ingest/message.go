@@ -30,7 +30,8 @@ type Message struct {
 
 	Flag          int32
 	SysFlag       message.SysFlag // says how Body is compressed; other bits are dropped
-	BornTimestamp int64           // ms since 1970; now when 0 or out of range
+	BornTimestamp int64           // ms since 1970, from the producer; Received when 0 or out of range
+	Received      int64           // ms since 1970, by the clock of this host; now when 0
 
 	// Mark, unless it is zero, is stored with the message, so that a repeat is recognized or a position recovered.
 	Mark landing.Mark

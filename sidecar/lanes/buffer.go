@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/internal/timestamps"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -128,9 +129,10 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 }
 
 // add takes a message into what is sent. An error is the message's for good.
-func (b *buffer) add(m *message.Message, t *lanerule.Transform, s *Set) (err error) {
+func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *timestamps.View, s *Set) (err error) {
 	b.out = append(b.out, *m)
 	m = &b.out[len(b.out)-1]
+	corrections.Correct(m)
 	if t != nil {
 		if b.room, err = t.Apply(b.room, m); err != nil {
 			b.out = b.out[:len(b.out)-1]

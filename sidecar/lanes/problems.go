@@ -104,18 +104,19 @@ func (s *Set) Problems() []health.Problem {
 		found = slices.Concat(found, possibleLoss(name, lost, s.unreplayable(lost)), s.unreceived(name, ranges), schedulers[name].problems())
 		found = append(found, schedulers[name].stillGrowing()...)
 	}
-	return found
+	return append(found, s.timestamps.Problems()...)
 }
 
 // DismissProblems is Dismiss for the upstream named subject, or for all if that is empty. It returns the number
-// of upstreams that had possible losses.
+// of upstreams that had possible losses, and one more if it has ended a report of wrong timestamps.
 func (s *Set) DismissProblems(subject string) (dismissed int, err error) {
+	dismissed, err = s.timestamps.DismissProblems(subject)
 	for name, sched := range s.plan.Load().schedulers {
 		if (subject == "" || subject == name) && sched.deliveries != nil && sched.deliveries.Dismiss() > 0 {
 			dismissed++
 		}
 	}
-	return dismissed, nil
+	return dismissed, err
 }
 
 func (s *scheduler) problems() (found health.List) {

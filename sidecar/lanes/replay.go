@@ -68,7 +68,10 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 			messages += end - targets[f] - at.backlog(end)
 		}
 	}
-	return messages, s.rewind(targets, func(f *forwarder, from int64) { f.restartSources(from, true) })
+	return messages, s.rewind(targets, func(f *forwarder, from int64) {
+		f.restartSources(from, true)
+		f.correctFrom(from)
+	})
 }
 
 // unreplayable counts the messages of unresolved ranges that no replay can reach.

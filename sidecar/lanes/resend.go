@@ -82,9 +82,13 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		if probe {
 			t.limit.Messages, t.limit.Bytes, t.looksAhead = probeReach, probeReachBytes, true
 		}
+		_, result.Err = s.loadCorrections(t, r, o.track, letters)
+		if result.Err != nil {
+			return
+		}
 		var b buffer
 		for i := 0; i < min(len(letters), t.limit.Messages) && b.bytes < t.limit.Bytes; i++ {
-			if err := b.add(&letters[i], r.Transform, s); err != nil && i == 0 {
+			if err := b.add(&letters[i], r.Transform, &t.corrections, s); err != nil && i == 0 {
 				result.Err = &forward.RejectedError{Reason: err.Error()}
 				return
 			} else if err != nil {
@@ -98,6 +102,9 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		batch.KeepKeyOrder = batch.KeepKeyOrder || policy.Order == streams.LatestWins
 		result = t.start(batch).Wait()
 		t.complete(result)
+		if result.Accepted > 0 {
+			s.timestamps.Delivered(&t.corrections, letters[result.Accepted-1].QueueOffset+1)
+		}
 	})
 	if !sent {
 		result.Err = fmt.Errorf("%w: %s is %s", forward.ErrUnavailable, name, r.schedulers[0].status().State)

@@ -224,6 +224,9 @@ const maxHoldingTime = 250 * time.Millisecond
 
 // judge decides the fates of as many messages as the permit allows.
 func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error {
+	if ok, err := f.lane.set.loadCorrections(t, t.route, t.track, b.read); !ok {
+		return err
+	}
 	began, letters := time.Now(), f.lane.set.o.Letters.Concerns(f.lane.upstream, f.queue.Topic())
 	var newest newest
 	if f.overtaking != nil && t.track == liveTrack && !f.overtaking.newest.full() {
@@ -244,7 +247,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 		case superseded:
 			t.superseded = append(t.superseded, m.StoreSize)
 		case outgoing:
-			if err := b.add(m, t.route.Transform, f.lane.set); err != nil {
+			if err := b.add(m, t.route.Transform, &t.corrections, f.lane.set); err != nil {
 				if len(b.out) > 0 || t.previous != nil { // it is parked when the messages before it are settled
 					return nil
 				}

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/timestamps"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -102,6 +103,8 @@ type Set struct {
 	due     wake.Signal  // wakes maintain
 	losses  lossQueue
 
+	timestamps *timestamps.Table
+
 	operating longlock.Mutex // one change of settings or cursors at a time
 	history   history
 	releases  map[string]release // by upstream
@@ -130,6 +133,11 @@ func New(o Options, sp *spool.Spool) (*Set, error) {
 	if err := s.Check(o.Settings); err != nil {
 		return nil, err
 	}
+	table, err := timestamps.Open(sp, o.FS, filepath.Join(o.Dir, "timestamps.json"), o.Logger)
+	if err != nil {
+		return nil, err
+	}
+	s.timestamps = table
 	s.Apply(o.Settings)
 	s.o.Settings = Settings{} // or replaced senders would never be freed
 	s.warnOfOrphans()
@@ -143,6 +151,7 @@ func (s *Set) Run(ctx context.Context) error {
 		group.Go(func() error { s.planner.work(ctx, worker); return nil })
 	}
 	group.Go(func() error { s.maintain(ctx); return nil })
+	group.Go(func() error { s.timestamps.Run(ctx); return nil })
 	group.Go(func() error { s.watchTrends(ctx); return nil })
 	group.Go(func() error { s.runRevivals(ctx); return nil })
 	group.Go(func() error { s.followClock(ctx); return nil })

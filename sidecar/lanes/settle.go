@@ -108,6 +108,9 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward
 		t.cutAfter(r.Accepted)
 		counts.Failures++
 	}
+	if r.Accepted > 0 {
+		f.lane.set.timestamps.Delivered(&t.corrections, t.from+int64(len(t.fates)))
+	}
 	local := f.accountLocked(ctx, t, counts, !r.Unconfirmed)
 	if local != nil && errors.Is(err, forward.ErrRestart) {
 		return local // or logFault would take it for part of a recovery

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/sidecar/internal/timestamps"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -52,6 +53,8 @@ type transmission struct {
 	extension   time.Duration // time that the step may take beyond the usual limit
 
 	window *forward.Window // replaces the scheduler's, and has the same lock; see independent.go
+
+	corrections timestamps.View
 
 	// Only for a forwarder.
 	span

@@ -47,7 +47,7 @@ func (d *Door) drain(ctx context.Context, from netip.Addr) {
 			e, at := parse(l.text), len(props)
 			props = e.appendProperties(props, l.cut)
 			messages = append(messages, ingest.Message{
-				Body: e.text, Tag: severities[e.priority%len(severities)], OrderingKey: key, BornTimestamp: l.received, Encoded: props[at:],
+				Body: e.text, Tag: severities[e.priority%len(severities)], OrderingKey: key, Received: l.received, Encoded: props[at:],
 			})
 		}
 		done = d.store(ctx, client, messages)

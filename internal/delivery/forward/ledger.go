@@ -105,6 +105,12 @@ func (l *Ledger) Note(source Source) (n Note, ok bool) {
 	return Note{}, false
 }
 
+// UnsentFrom returns the offset from which no message of a source can have reached the upstream. It does not count batches in flight.
+func (l *Ledger) UnsentFrom(source Source) int64 {
+	n, _ := l.Note(source)
+	return max(n.Acked, n.Sent, n.LateTo, n.LostTo, DecodePosition(n.Stream).Published)
+}
+
 // snapshot returns the note of an unlocked state.
 func (s *State) snapshot() Note {
 	s.lock()

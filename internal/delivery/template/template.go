@@ -135,7 +135,7 @@ func (t Template) AppendEscaped(dst []byte, m *message.Message, escape func(dst 
 		case "offset":
 			value = strconv.AppendInt(buf[:0], m.QueueOffset, 10)
 		case "time":
-			value = strconv.AppendInt(buf[:0], m.StoreTimestamp, 10)
+			value = strconv.AppendInt(buf[:0], m.CorrectedStoreTime(), 10)
 		case "body":
 			value = m.Body
 		case "origin":

@@ -111,6 +111,7 @@ var specs = []Spec{
 	{Name: "lanes/upstreams.json", Class: Replicated, Policy: Report, Effect: "the backlog of a renamed upstream may not be transferred", Fix: "Check 'sluice upstream list'"},
 	{Name: "lanes/downlinks.json", Class: Replicated, Policy: Report, Effect: "downlinks may skip or repeat messages, and their gaps may not be listed", Fix: "Check 'sluice gaps' and the latest commands"},
 	{Name: "lanes/overlay.json", Class: Replicated, Policy: Report, Effect: "the edge may lack the configuration from its core until it connects", Fix: "Check 'sluice config show'"},
+	{Name: "lanes/timestamps.json", Class: Replicated, Policy: Report, Effect: "messages from before a step of the clock may be sent with wrong times", Fix: "Check their times at the destination"},
 	{Name: "lanes/link-*", Class: Replicated, Policy: Report, Effect: "the upstream's profile and used daily budget may have been reset", Fix: "Check 'sluice upstream list'"},
 	{Name: "lanes/*", Class: Replicated, Policy: Report, Effect: "messages may be forwarded again", Fix: duplicates},
 

@@ -78,7 +78,22 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward
 		err = r.fill(ms, slots)
 	}
 	p.memory().excuse(slots[len(r.slots):])
+	if err == nil && len(r.requests) > 0 && ms[len(ms)-1].QueueOffset >= p.t.State.SentBound() {
+		err = p.reachServer()
+	}
 	return r, err
+}
+
+// reachServer leaves a connection in the pool. It precedes a save of messages as possibly sent, which would put them in
+// doubt after a crash even if the server was never reached.
+func (p *publisher) reachServer() error {
+	c, err := p.d.client.pool.get(p.ctx)
+	if err != nil {
+		p.d.verified.record(err)
+		return err
+	}
+	p.d.client.pool.put(c)
+	return nil
 }
 
 // newRequest returns the request for the first of ms, and for those that share a batch of lines with it. seal must follow.

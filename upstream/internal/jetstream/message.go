@@ -154,7 +154,7 @@ func (e *encoder) encode(v *envelope, m *message.Message) error {
 		e.add(HeaderTopic, v.topic)
 	}
 	e.text = appendOrigin(e.text, v.queue, m.QueueOffset)
-	e.text = strconv.AppendInt(e.text, m.BornTimestamp, 10)
+	e.text = strconv.AppendInt(e.text, m.CorrectedBornTime(), 10)
 	e.end(HeaderOrigin)
 	if m.Flag != 0 {
 		e.text = strconv.AppendInt(e.text, int64(m.Flag), 10)

@@ -35,7 +35,7 @@ type rig struct {
 }
 
 func newRig(t *testing.T) *rig {
-	time.Sleep(time.Until(earliestClock.AddDate(6, 0, 0)))
+	time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)))
 	network := memnet.New()
 	return &rig{kafkatest.Start(t, network, kafkatest.Options{ID: "cluster", Topics: []string{"orders"}, MaxBytes: 64 << 10}), t, network}
 }

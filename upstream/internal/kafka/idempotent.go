@@ -61,7 +61,7 @@ func (r *request) sendIdempotent() error {
 // stampBatches gives each batch its stamp, with a sequence unless the cluster forbids that.
 func (r *request) stampBatches() error {
 	for _, b := range r.batches {
-		b.stamp = r.stamp()
+		b.stamp, b.stampedAt = r.stamp(), time.Now()
 		if refusal := r.d.unsequenced.Load(); refusal != nil && time.Since(refusal.at) < inspectionInterval {
 			continue
 		}
@@ -82,7 +82,9 @@ func (r *request) stampBatches() error {
 func (r *request) resend() (err error) {
 	for _, b := range r.batches {
 		b.sent = false
-		if !b.expired && time.Since(time.UnixMilli(b.stamp.timestamp)) > producerLifetime {
+		// The broker goes by the batch's timestamp, which seems too young here if the clock has gone back.
+		age := max(time.Since(b.stampedAt), time.Since(time.UnixMilli(b.stamp.timestamp)))
+		if !b.expired && age > producerLifetime {
 			if b.trustedEnd, err = r.d.cluster.offset(r.ctx, b.partition, latest); err != nil && !isUndeliverable(err) {
 				return err
 			}

@@ -125,7 +125,7 @@ func (r *request) add(spooled *message.Message, i int) (added, more bool, err er
 		return false, false, err
 	}
 	r.headers = message.AppendPropertiesIf(r.headers[:0], m.Properties, func(name []byte) bool { return string(name) != HeaderBorn })
-	r.headers = message.AppendProperty(r.headers, HeaderBorn, strconv.FormatInt(m.BornTimestamp, 10))
+	r.headers = message.AppendProperty(r.headers, HeaderBorn, strconv.FormatInt(m.CorrectedBornTime(), 10))
 	size := len(key) + len(m.Body) + len(r.headers) + len(r.headers)/4 + recordOverhead
 	// A record that the broker may find too large goes alone, so that its rejection aborts no others.
 	alone := size > r.source.batchBytes

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"math"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -46,6 +47,7 @@ type batch struct {
 	// For an idempotent producer.
 	sequence   *sequence
 	offsets    []int64 // of its messages, once its request has failed
+	stampedAt  time.Time
 	resends    int
 	expired    bool  // it has gone again after producerLifetime
 	trustedEnd int64 // of the partition just before that

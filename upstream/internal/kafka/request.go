@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -187,14 +188,11 @@ func (r *request) watch() {
 	}
 }
 
-// earliestClock is before any date that a host with a set clock can have.
-var earliestClock = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
-
 // stamp returns the stamp of a batch without a producer id.
 func (r *request) stamp() stamp {
 	now := time.Now()
 	s := stamp{sequence: sequence{-1, -1, -1}, timestamp: now.UnixMilli(), compression: r.transfer.Compression}
-	if now.Before(earliestClock) || now.Before(r.source.untimedUntil) { // retention then goes by the broker's clock
+	if !clock.IsSet(now) || now.Before(r.source.untimedUntil) { // retention then goes by the broker's clock
 		s.timestamp = noTimestamp
 	}
 	if r.d.uncompressed.Load() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -21,8 +22,6 @@ const (
 	contactInterval = 200 * time.Second
 	// unroutedFor is how long after its last use a broker is checked without a route. It is Apache's default retention.
 	unroutedFor = 72 * time.Hour
-	// earliestSetClock is the year 2000 in Unix seconds. A clock before it has not been set.
-	earliestSetClock = 946684800
 )
 
 var errNotRouted = errors.New("the broker is not in the route")
@@ -126,7 +125,7 @@ func (s *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (_ forw
 
 // fallbackAddr returns where to check a broker that has left the route, or "" to leave it unchecked.
 func fallbackAddr(addr string, lastUse time.Time) string {
-	if time.Since(lastUse) > unroutedFor && lastUse.Unix() >= earliestSetClock {
+	if time.Since(lastUse) > unroutedFor && clock.IsSet(lastUse) {
 		return ""
 	}
 	return addr

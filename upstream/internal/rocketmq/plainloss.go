@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -22,7 +23,8 @@ import (
 const dispatchLag = 30 * time.Second
 
 // settled reports whether the queue's maximum offset must have reached the tail's end.
-func settled(t *forward.Tail) bool { return t.End > 0 && time.Since(t.AckedAt) >= dispatchLag }
+// A saved time is in the future if the clock has gone back.
+func settled(t *forward.Tail) bool { return t.End > 0 && time.Since(t.AckedAt).Abs() >= dispatchLag }
 
 // period changes whenever the broker may have restarted: with each new connection, and with each loss,
 // because a connection to a proxy outlasts its brokers. It is 0 without a connection.
@@ -124,7 +126,7 @@ func (c *brokerConn) logEnd(ctx context.Context, q protocol.MessageQueue, tail *
 
 // refilled returns forward.LogEnd.Refilled.
 func (c *brokerConn) refilled(ctx context.Context, q protocol.MessageQueue, tail *forward.Tail, end int64) int64 {
-	if end == 0 || tail.AckedAt.Unix() < earliestSetClock {
+	if end == 0 || !clock.IsSet(tail.AckedAt) {
 		return 0
 	}
 	h := protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: q.QueueID, Timestamp: tail.AckedAt.UnixMilli() + 1}

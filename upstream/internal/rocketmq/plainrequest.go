@@ -69,7 +69,7 @@ func (r *plainRequest) pack(ms []message.Message, o plainOptions) *forward.Rejec
 	// A request has one set of flags, so the first message decides whether all are compressed.
 	compress := r.compress(&m, o.compression)
 	r.count, r.single, r.due = 1, first.single, first.due
-	r.flag, r.sysFlag, r.born = m.Flag, m.SysFlag&cargo.Flags, m.BornTimestamp
+	r.flag, r.sysFlag, r.born = m.Flag, m.SysFlag&cargo.Flags, m.CorrectedBornTime()
 	var err error
 	if r.entries, err = message.AppendBatchEntry(r.entries[:0], &m); err != nil {
 		return &forward.RejectedError{Reason: "the message cannot be encoded: " + err.Error()}
