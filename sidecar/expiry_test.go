@@ -39,6 +39,7 @@ func TestStoredCommandExpires(t *testing.T) {
 		s = boot(map[string]upstream.Sender{"local": local})
 		time.Sleep(time.Second)
 		s.wantLocal("plain")
+		time.Sleep(15 * time.Second) // after a boot, a route waits for the clock to be set
 		local.wantBodies(t, "orders/0", 1, []string{"plain"})
 		clocks.Set(96 * time.Hour)
 		time.Sleep(time.Second)
