@@ -7,7 +7,9 @@ import (
 )
 
 // Codes lists the request codes that a broker answers.
-func Codes() []protocol.RequestCode { return codes(&parts{delays: &delays{}, lander: &lander{}}) }
+func Codes() []protocol.RequestCode {
+	return codes(&parts{delays: &delays{}, lander: &lander{producePath: &producePath{}}})
+}
 
 // ForwardingCodes lists those of an engine whose messages are forwarded.
 func ForwardingCodes() []protocol.RequestCode { return codes(&parts{}) }
