@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -115,7 +116,7 @@ func (s *scheduler) status() UpstreamStatus {
 	c := s.conditionLocked()
 	used, _ := s.quota.today(s.profile)
 	return UpstreamStatus{
-		Name: s.name, State: c.state, Since: c.since, LastError: c.why, LastAccepted: s.lastAccepted,
+		Name: s.name, State: c.state, Since: clock.Redate(c.since), LastError: c.why, LastAccepted: clock.Redate(s.lastAccepted),
 		Profile: s.profile, Profiles: slices.Compact(profiles), RateLimit: s.limits.Rate, DailyBudget: s.limits.DailyBudget,
 		Linger: s.limits.Linger, UsedToday: used, Healings: maps.Clone(s.healings), Sender: stats, Counts: s.counts,
 	}
@@ -180,7 +181,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 			c = via.condition(backlog > 0)
 		}
 		if c.state.worse(s.State) {
-			s.State, s.Since, s.LastError = c.state, c.since, c.why
+			s.State, s.Since, s.LastError = c.state, clock.Redate(c.since), c.why
 		}
 		if via != nil && via.scheduler.name != l.upstream {
 			s.Via = via.scheduler.name

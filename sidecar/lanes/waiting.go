@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/text/shell"
 )
 
@@ -58,7 +59,7 @@ func (w Waiting) Err() error {
 func (b *blocker) describe() WaitingMessage {
 	q := b.forwarder.queue
 	return WaitingMessage{
-		Topic: q.Topic(), Queue: q.ID(), Offset: b.offset, Since: b.since, Reason: b.reason,
+		Topic: q.Topic(), Queue: q.ID(), Offset: b.offset, Since: clock.Redate(b.since), Reason: b.reason,
 		Command: b.forwarder.skipCommand(b.offset),
 	}
 }

@@ -44,6 +44,16 @@ func Uptime(t time.Time) time.Duration {
 	return boot.origin + t.Sub(boot.started)
 }
 
+// Redate returns an earlier result of time.Now with the date that the wall clock gives that moment after its steps.
+func Redate(t time.Time) time.Time {
+	now := time.Now()
+	redated := now.Add(t.Sub(now))
+	if t.IsZero() || redated.Round(0).Sub(t.Round(0)).Abs() < Tolerance {
+		return t
+	}
+	return redated
+}
+
 var (
 	earliestDate = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) // before the first release
 	virtualStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
