@@ -61,9 +61,9 @@ type countingSpace struct {
 	rounds atomic.Int32
 }
 
-func (*countingSpace) Admit(commitlog.Reserve) error { return nil }
-func (*countingSpace) EnsureNext(Reserve) error      { return nil }
-func (*countingSpace) MayFill(bool) bool             { return false }
+func (*countingSpace) Admit(commitlog.Reserve) error      { return nil }
+func (*countingSpace) EnsureNext(commitlog.Reserve) error { return nil }
+func (*countingSpace) MayFill(bool) bool                  { return false }
 func (s *countingSpace) PrepareSegment() error {
 	s.rounds.Add(1)
 	return nil
