@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/broker/delay/timerlog"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	nodeclock "github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -104,34 +105,62 @@ func (t *timer) postpone(m *message.Message) bool {
 
 // prolonged is the search for the delays that a step back has made longer.
 type prolonged struct {
-	zero     int64          // of the wall clock's setting
-	from, to int64          // queue offsets that are yet to be examined
-	before   int64          // log offset before which messages are to be stored anew, or 0
-	recalled map[int64]bool // due times that have a recall; nil while nothing is stored anew
+	wall     nodeclock.Setting // at the last look
+	from, to int64             // queue offsets that are yet to be examined
+	before   int64             // log offset before which messages are to be stored anew, or 0
+	recalled map[int64]bool    // due times that have a recall; nil while nothing is stored anew
 }
 
 // earlierDue returns the true due time of a waiting message, if that is earlier than its unit's.
-func (t *timer) earlierDue(props []byte, u timerlog.Unit) (due int64, ok bool) {
+func (t *timer) earlierDue(props []byte, stored int64, u timerlog.Unit) (due int64, ok bool) {
 	const earliest = 2 // for which outOf is positive
 	due, ok = t.o.marked(props, duetime.PropertyNotBefore)
+	if !ok {
+		due, ok = t.restartedDue(props, stored, u)
+	}
 	due = max(due, earliest)
 	return due, ok && t.o.Monotonic && !u.Recall && due < u.Due-stepMillis
 }
 
+// restartedDue returns the end of a duration if it began now. ok is true only if another boot or host has stored the
+// message by a clock that was ahead, as a master does until it is replaced for that.
+func (t *timer) restartedDue(props []byte, stored int64, u timerlog.Unit) (due int64, ok bool) {
+	_, relative := message.Property(props, duetime.PropertyNotBefore)
+	now := t.o.Now().UnixMilli()
+	if !relative || stored-now < nodeclock.Tolerance.Milliseconds() || !t.o.Spool.Clock().Read().Wall.Confirmed {
+		return 0, false
+	}
+	var a ask
+	a.read(props)
+	if a.seconds == nil && a.millis == nil { // Accept and levels leave only the due time
+		return now + u.Due - stored + stepMillis, u.Due > stored-stepMillis
+	}
+	due, err := a.time(now)
+	return due, err == nil
+}
+
 func (t *timer) noteIfProlonged(v *message.View, u timerlog.Unit) {
-	_, ok := t.earlierDue(v.Properties(), u)
+	_, ok := t.earlierDue(v.Properties(), v.StoreTimestamp(), u)
 	if ok {
 		t.prolonged.before = max(t.prolonged.before, v.PhysicalOffset()+1)
 	}
 }
 
-// findProlonged examines a batch of the messages that waited during a step back. more reports that others follow.
+// findProlonged examines a batch of the messages that waited during a step back, or before the clock was confirmed.
+// more reports that others follow.
 func (t *timer) findProlonged() (more bool, err error) {
-	p, zero := &t.prolonged, t.o.Spool.Clock().Read().Wall.Zero
-	if zero < p.zero && t.o.Monotonic {
+	p, wall := &t.prolonged, t.o.Spool.Clock().Read().Wall
+	if wall.Confirmed && !p.wall.Confirmed { // the newest messages show a former clock that was ahead
+		newest := max(t.read-batchMessages, 0)
+		if p.from >= p.to || p.from > newest {
+			p.from = newest
+		}
+		p.to = t.read
+	}
+	if wall.Zero < p.wall.Zero && t.o.Monotonic {
 		p.from, p.to = t.log.Lowest(t.passed.due()), t.read
 	}
-	p.zero = zero
+	p.wall = wall
 	if p.from >= p.to {
 		return false, nil
 	}
@@ -155,15 +184,14 @@ func (t *timer) findProlonged() (more bool, err error) {
 // shorten gives the copy of a prolonged message its true due time. A recall acts only at its own time, so a message
 // that shares that with one keeps it, and loses its mark.
 func (t *timer) shorten(m *message.Message, u timerlog.Unit) error {
-	due, ok := t.earlierDue(m.Properties, u)
+	due, ok := t.earlierDue(m.Properties, m.StoreTimestamp, u)
 	if !ok {
 		return nil
 	}
 	err := t.loadRecalled()
-	if t.prolonged.recalled[u.Due] || t.recalls.has(m, u.Due) {
-		m.Properties = message.AppendPropertiesWithout(nil, m.Properties, duetime.PropertyNotBefore)
-	} else {
-		m.Properties = retimed(m.Properties, due)
+	m.Properties = message.AppendPropertiesWithout(nil, m.Properties, duetime.PropertyNotBefore)
+	if !t.prolonged.recalled[u.Due] && !t.recalls.has(m, u.Due) {
+		m.Properties = retimed(t.o.appendMark(m.Properties, duetime.PropertyNotBefore, due), due)
 	}
 	return err
 }

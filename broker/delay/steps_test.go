@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -87,4 +89,39 @@ func testStepChangesNoDelay(t *testing.T, step time.Duration, when string, edge 
 	if s.Figures().Waiting != 0 {
 		t.Errorf("the figures are %+v", s.Figures())
 	}
+}
+
+func TestDurationFromAClockAheadBeginsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var h hostclock.Host
+		onHost := func(o *Options, so *spool.Options) { o.Now, o.Monotonic, so.Clock = h.Now, true, h.Boot() }
+		h.Set(8 * time.Hour)
+		s, due := start(t, t.TempDir(), onHost), h.Now().Add(time.Minute).UnixMilli()
+		at := func(body string) message.Message {
+			return mail(body, message.PropertyTimerDeliverMillis, strconv.FormatInt(due, 10))
+		}
+		for _, m := range []message.Message{in(time.Minute, "core"), at("edge"), at("absolute")} {
+			fixture.Must(t, readdress(&m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(due, false)))
+			if string(m.Body) != "absolute" {
+				m.SetProperty(duetime.PropertyNotBefore, "another-boot:1")
+			}
+			s.send(m)
+		}
+		s.stop()
+		h.Set(0)
+		s = start(t, s.dir, onHost)
+		wantAfter := func(wait time.Duration, want ...string) {
+			t.Helper()
+			time.Sleep(wait)
+			if got := bodies(s.came()); !slices.Equal(got, want) {
+				t.Fatalf("came %q, want %q", got, want)
+			}
+		}
+		wantAfter(2 * time.Minute) // this clock may be the wrong one
+		h.Synchronize()
+		wantAfter(59 * time.Second)
+		wantAfter(10*time.Second, "core", "edge")
+		h.Set(9 * time.Hour)
+		wantAfter(10*time.Second, "core", "edge", "absolute")
+	})
 }

@@ -89,7 +89,7 @@ func openTimer(o *Options) (*timer, error) {
 		return nil, errors.Join(err, check.close())
 	}
 	// The newest messages show a step back while no process ran.
-	t.prolonged = prolonged{zero: o.Spool.Clock().Read().Wall.Zero, from: max(t.read-batchMessages, 0), to: t.read}
+	t.prolonged = prolonged{wall: o.Spool.Clock().Read().Wall, from: max(t.read-batchMessages, 0), to: t.read}
 	return t, nil
 }
 
