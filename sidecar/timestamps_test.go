@@ -24,10 +24,11 @@ import (
 // A datedSite is a sidecar with a wrong clock, whose readings have their true time as the body.
 type datedSite struct {
 	hostclock.Host
-	t      *testing.T
-	dir    string
-	edge   *instance
-	silent atomic.Bool // the server stores requests without a response
+	t         *testing.T
+	dir       string
+	edge      *instance
+	silent    atomic.Bool // the server stores requests without a response
+	tellsTime atomic.Bool
 
 	mu     sync.Mutex
 	errors []time.Duration // of {time} in the requests, without immediate repeats
@@ -68,7 +69,10 @@ func (s *datedSite) serve() {
 	s.t.Cleanup(func() { _ = server.Close() })
 }
 
-func (s *datedSite) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
+func (s *datedSite) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !s.tellsTime.Load() {
+		w.Header()["Date"] = nil
+	}
 	body, _ := io.ReadAll(r.Body)
 	var stamped, taken int64
 	_, err := fmt.Sscan(string(body), &stamped, &taken)
@@ -205,16 +209,65 @@ func TestBootWithoutDateIsReportedUntilDismissed(t *testing.T) {
 	})
 }
 
-func TestPauseMovesNoConfirmedTime(t *testing.T) {
+func TestPauseMovesNoSynchronizedTime(t *testing.T) {
 	withDatedSite(t, unsetClock, func(s *datedSite) {
-		for _, paused := range []time.Duration{0, time.Hour} {
-			s.read()
-			s.Set(paused)
-			s.edge.spool.Clock().Observe("a replica", s.Now(), 0)
-		}
+		s.read()
+		s.Synchronize()
+		s.read()
+		s.Set(time.Hour)
+		s.edge.spool.Clock().Observe("a replica", s.Now(), 0)
 		s.read()
 		s.serve()
 		s.expect("", 0, 0, time.Hour)
+	})
+}
+
+// Both hosts boot at the time of their shutdown, and are set later.
+func TestWrongClocksConfirmEachOther(t *testing.T) {
+	for _, heardAgain := range []bool{true, false} {
+		withDatedSite(t, -time.Hour, func(s *datedSite) {
+			hear := func() { s.edge.spool.Clock().Observe("upstream core", s.Now(), 0) }
+			hear()
+			s.read()
+			s.Set(0)
+			s.read()
+			if heardAgain {
+				hear()
+				s.serve()
+				s.expect("", 0, 0)
+				return
+			}
+			s.serve()
+			s.expect("", -time.Hour, 0)
+			hear()
+			s.expect("but arose between 2000-01-02T00:00:00Z and", -time.Hour, 0)
+		})
+	}
+}
+
+func TestUpstreamDatesMessagesWhileTheClockIsNotSet(t *testing.T) {
+	withDatedSite(t, unsetClock, func(s *datedSite) {
+		s.read()
+		s.edge.spool.Clock().Observe("upstream core", time.Now(), 0)
+		s.serve()
+		s.read()
+		s.expect("", 0, 0)
+		s.Set(0)
+		s.read()
+		s.expect("", 0, 0, 0)
+	})
+}
+
+func TestClockThatARebootCorrectsIsReported(t *testing.T) {
+	withDatedSite(t, time.Hour, func(s *datedSite) {
+		s.tellsTime.Store(true)
+		s.serve()
+		s.read()
+		s.expect("", time.Hour)
+		s.kill()
+		s.Set(0)
+		s.start(s.Boot())
+		s.expect("dated between 2000-01-02T01:00:00Z and", time.Hour)
 	})
 }
 

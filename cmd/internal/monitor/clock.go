@@ -18,7 +18,7 @@ func ClockProblems(c *clock.Clock) (found health.List) {
 	case f.Unset && f.Of == "":
 		found.Addf(clockWrong, "", "this host's clock is not set, and shows %s", c.Now().UTC().Format(time.DateOnly))
 	case f.Unset:
-		found.Addf(clockWrong, "", "this host's clock is not set, and is %s %s", fleet.FormatSkew(f.Ahead), f.Of)
+		found.Addf(clockWrong, "", "this host's clock is not set: it shows %s, which is %s %s", c.Now().UTC().Format(time.DateOnly), fleet.FormatSkew(f.Ahead), f.Of)
 	case f.Of != "" && !strings.HasPrefix(f.Of, "replica "):
 		found.Addf(clockWrong, "", "this host's clock is %s %s", fleet.FormatSkew(f.Ahead), f.Of)
 	}

@@ -29,6 +29,7 @@ type Clock struct {
 
 	mu         sync.Mutex
 	wall, best Setting
+	told       Setting
 	judgedAt   time.Duration
 	references map[string]reference // by name
 	saved      Setting              // no right clock is earlier, unless the saved time was wrong
@@ -39,6 +40,8 @@ type Clock struct {
 type Setting struct {
 	Zero      int64 `json:"zero"` // the date at which the monotonic clock showed 0, in ms since 1970
 	Confirmed bool  `json:"confirmed,omitempty"`
+	// Synchronized says that the time service has confirmed it. Other hosts may have booted with the same wrong time.
+	Synchronized bool `json:"synchronized,omitempty"`
 }
 
 // At returns the date of a reading of the monotonic clock.
@@ -56,6 +59,12 @@ func (s Setting) Then(next Setting, now time.Duration) Setting {
 	return next
 }
 
+// PausedBefore reports whether s and a later setting of the same boot were both right, though far apart. The monotonic
+// clock has then stood still, as in a paused virtual machine.
+func (s Setting) PausedBefore(next Setting) bool {
+	return s.Synchronized && next.Confirmed && next.AheadOf(s) >= Tolerance
+}
+
 // A Reading is one moment by all clocks.
 type Reading struct {
 	Boot   string        `json:"boot"`
@@ -63,9 +72,10 @@ type Reading struct {
 	Time   time.Time     `json:"-"`      // as the wall clock shows it
 	Wall   Setting       `json:"-"`      // of the wall clock; within a process, Zero changes only at a step
 	Best   Setting       `json:"best"`   // the best of this boot; see Setting.Then
+	Told   Setting       `json:"-"`      // of an upstream that has contradicted the wall clock since its last step, or zero
 }
 
-// BestTime returns Time, unless the wall clock has left a better setting.
+// BestTime returns Time, unless a better setting is known.
 func (r Reading) BestTime() time.Time { return r.Time.Round(0).Add(r.Best.AheadOf(r.Wall)) }
 
 // New returns a clock that nothing has confirmed.
@@ -105,7 +115,7 @@ func (c *Clock) readLocked() Reading {
 		c.askKernelLocked(r.Uptime)
 		c.judgeLocked(r.Uptime)
 	}
-	r.Wall, r.Best = c.wall, c.best
+	r.Wall, r.Best, r.Told = c.wall, c.best, c.told
 	return r
 }
 

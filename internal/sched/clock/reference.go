@@ -21,7 +21,8 @@ const (
 // A reference is another clock, as a setting of this host's monotonic clock. So it also judges later steps.
 type reference struct {
 	Setting
-	at time.Duration // of the observation
+	at     time.Duration // of the observation
+	beside int64         // the Zero of the wall clock at that time
 }
 
 // A Fault is a reason to take the wall clock for wrong. The zero value is none.
@@ -50,12 +51,14 @@ func (c *Clock) Observe(name string, told time.Time, took time.Duration) {
 	now := c.readLocked().Uptime
 	seen := Setting{Zero: told.Add(took/2 - now).UnixMilli()}
 	// Servers tell whole seconds, and the size of a Fault must not flicker with them.
-	if known, ok := c.references[name]; ok && seen.AheadOf(known.Setting).Abs() <= time.Second+took {
-		c.references[name] = reference{known.Setting, now}
-		return
+	known, ok := c.references[name]
+	if ok && seen.AheadOf(known.Setting).Abs() <= time.Second+took {
+		seen = known.Setting
 	}
-	c.references[name] = reference{seen, now}
-	c.judgeLocked(now)
+	c.references[name] = reference{seen, now, c.wall.Zero}
+	if seen != known.Setting || known.beside != c.wall.Zero {
+		c.judgeLocked(now)
+	}
 }
 
 // Forget drops the observation of a host that this node has no more to do with.
@@ -98,7 +101,7 @@ func (c *Clock) askKernelLocked(now time.Duration) {
 		return
 	}
 	if told, synchronized := c.o.Kernel(); synchronized && told.Sub(c.wall.At(now)).Abs() < Tolerance {
-		c.references[kernelName] = reference{c.wall, now}
+		c.references[kernelName] = reference{c.wall, now, c.wall.Zero}
 	}
 }
 
@@ -121,7 +124,25 @@ func (c *Clock) judgeLocked(now time.Duration) {
 	if c.wall.Confirmed {
 		fault, c.saved = Fault{}, Setting{}
 	}
+	c.wall.Synchronized = c.wall.Confirmed && synchronized
 	c.best, c.fault, c.judgedAt = c.best.Then(c.wall, now), fault, now
+	c.followUpstreamLocked(now)
+}
+
+// followUpstreamLocked keeps the time of an upstream that contradicts the wall clock. That time replaces only an
+// impossible date, because of two possible ones either may be wrong.
+func (c *Clock) followUpstreamLocked(now time.Duration) {
+	other := c.references[c.fault.Of]
+	if !strings.HasPrefix(c.fault.Of, UpstreamPrefix) || other.beside != c.wall.Zero {
+		c.told = Setting{}
+		return
+	}
+	if other.AheadOf(c.told).Abs() >= Tolerance { // the servers behind one address differ a little
+		c.told = other.Setting
+	}
+	if c.fault.Unset {
+		c.best = c.best.Then(c.told, now)
+	}
 }
 
 // upstreamsObjectLocked reports whether upstreams have told their times, and none agrees. Replicas cannot outvote that:

@@ -55,7 +55,7 @@ func (w *Stopwatch) advanceLocked() *State {
 	r, s := w.clock.Read(), &w.state
 	s.Running, s.Uptime = s.Running+max(r.Uptime-s.Uptime, 0), r.Uptime
 	present := &s.Boots[len(s.Boots)-1]
-	present.Setting = present.Then(Setting{r.Best.At(s.Uptime - s.Running).UnixMilli(), r.Best.Confirmed}, s.Running)
+	present.Setting = present.Then(Setting{Zero: r.Best.At(s.Uptime - s.Running).UnixMilli(), Confirmed: r.Best.Confirmed}, s.Running)
 	return s
 }
 

@@ -26,7 +26,8 @@ type period struct {
 	To        int64    `json:"to"`
 	First     int64    `json:"first"` // bounds of the stored times, ms
 	Last      int64    `json:"last"`
-	Datings   []dating `json:"datings"` // the first is that of the stored times; replaced, never changed
+	Datings   []dating `json:"datings"`        // the first is that of the stored times; replaced, never changed
+	Told      int64    `json:"told,omitempty"` // the Zero of an upstream that contradicts the newest dating
 	Dismissed bool     `json:"dismissed,omitempty"`
 }
 
@@ -74,20 +75,42 @@ func (p *period) follow(r clock.Reading, revision int64) {
 		p.Last = p.stored().At(r.Uptime).UnixMilli()
 	}
 	current := p.newest()
-	best := current.Then(r.Best, r.Uptime)
-	if within(jitter, best, p.stored()) {
-		best.Zero = p.stored().Zero
-	}
+	best := p.bestSetting(r)
 	p.Datings = slices.Clone(p.Datings)
 	switch {
 	case within(jitter, best, current.Setting):
-		p.Datings[len(p.Datings)-1].Confirmed = best.Confirmed
-	case current.Confirmed && !within(clock.Tolerance, best, p.stored()):
-		// Both settings were right in their time, so the monotonic clock has stood still, as in a paused virtual machine.
+		best.Zero, best.Synchronized = current.Zero, best.Synchronized || current.Synchronized
+		p.Datings[len(p.Datings)-1].Setting = best
+	case current.PausedBefore(best) && !within(clock.Tolerance, best, p.stored()):
 	default:
 		if len(p.Datings) == maxRevisions {
 			p.Datings = slices.Delete(p.Datings, 1, 2)
 		}
 		p.Datings = append(p.Datings, dating{Setting: best, Revision: revision})
+	}
+	p.noteContradiction(r.Told, p.newest().Zero != current.Zero)
+}
+
+// bestSetting returns the setting that should date the period now.
+func (p *period) bestSetting(r clock.Reading) clock.Setting {
+	offered := r.Best
+	// The hosts that have confirmed an earlier setting may have been set too, so they must be heard again first.
+	if within(jitter, p.stored(), r.Wall) && clock.IsSet(r.Time) && !offered.Synchronized && !within(clock.Tolerance, offered, r.Told) {
+		offered = r.Wall
+	}
+	best := p.newest().Then(offered, r.Uptime)
+	if within(jitter, best, p.stored()) {
+		best.Zero = p.stored().Zero
+	}
+	return best
+}
+
+// noteContradiction updates Told. A contradiction holds while the upstream is not heard, unless the period was redated.
+func (p *period) noteContradiction(told clock.Setting, redated bool) {
+	if told.Zero != 0 || redated {
+		p.Told = told.Zero
+	}
+	if d := p.newest(); d.Confirmed || within(clock.Tolerance, d.Setting, clock.Setting{Zero: p.Told}) {
+		p.Told = 0
 	}
 }

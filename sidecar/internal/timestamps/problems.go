@@ -24,9 +24,9 @@ func (p *period) undated() bool {
 	return !clock.IsSet(time.UnixMilli(p.First + p.shift(p.newest().Revision)))
 }
 
-// dates describes the times that a dating gives to the period.
-func (p *period) dates(d dating) string {
-	format := func(ms int64) string { return time.UnixMilli(ms + p.shift(d.Revision)).UTC().Format(time.RFC3339) }
+// dates describes the times that a setting gives to the period.
+func (p *period) dates(zero int64) string {
+	format := func(ms int64) string { return time.UnixMilli(ms + zero - p.stored().Zero).UTC().Format(time.RFC3339) }
 	if p.Last == open {
 		return "from " + format(p.First) + " on"
 	}
@@ -39,11 +39,14 @@ func (p *period) fault(now clock.Reading) string {
 		return ""
 	}
 	if p.undated() && !p.sameBoot(now) {
-		return fmt.Sprintf("messages dated %s are from a boot in which the clock was never set", p.dates(p.newest()))
+		return fmt.Sprintf("messages dated %s are from a boot in which the clock was never set", p.dates(p.newest().Zero))
+	}
+	if p.Told != 0 && !p.sameBoot(now) {
+		return fmt.Sprintf("messages of an earlier boot are dated %s, but arose %s by an upstream's clock", p.dates(p.newest().Zero), p.dates(p.Told))
 	}
 	for _, d := range p.Datings {
 		if d.Delivered && !within(clock.Tolerance, d.Setting, p.newest().Setting) {
-			return fmt.Sprintf("messages that were sent before the clock was set are dated %s, but arose %s", p.dates(d), p.dates(p.newest()))
+			return fmt.Sprintf("messages that were sent before the clock was set are dated %s, but arose %s", p.dates(d.Zero), p.dates(p.newest().Zero))
 		}
 	}
 	return ""

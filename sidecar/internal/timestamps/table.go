@@ -109,7 +109,7 @@ func (t *Table) beginPeriod(change spool.ClockChange) {
 			p.Last = max(p.First, change.LastStoreTime)
 		}
 		p.To = min(p.To, change.Offset)
-		if p.From < p.To && (p.sameBoot(r) || len(p.Datings) > 1 || p.undated() && !p.Dismissed) {
+		if p.From < p.To && (p.sameBoot(r) || len(p.Datings) > 1 || p.fault(r) != "") {
 			kept = append(kept, p)
 		}
 	}
@@ -141,7 +141,7 @@ func (t *Table) follow() (changed bool) {
 // followLocked brings the periods of this boot up to date with the clock, and has a change saved.
 func (t *Table) followLocked() (changed bool) {
 	r := t.spool.Clock().Read()
-	if r.Wall == t.followed.Wall && r.Best == t.followed.Best {
+	if r.Wall == t.followed.Wall && r.Best == t.followed.Best && r.Told == t.followed.Told {
 		return false
 	}
 	periods, next := slices.Clone(t.content.Periods), t.content.Revision+1
@@ -149,7 +149,7 @@ func (t *Table) followLocked() (changed bool) {
 		if p := &periods[i]; p.sameBoot(r) {
 			p.follow(r, next)
 			t.content.Revision = max(t.content.Revision, p.newest().Revision)
-			changed = changed || p.newest() != before.newest() || p.Last != before.Last
+			changed = changed || p.newest() != before.newest() || p.Last != before.Last || p.Told != before.Told
 		}
 	}
 	t.content.Periods, t.followed = periods, r

@@ -133,7 +133,7 @@ func (v *View) Correct(m *message.Message) {
 	}
 	m.StoreShift = stored.shift(revision)
 	d := stored.Datings[stored.datingAt(revision)]
-	if d.Delivered || d.Confirmed && d.Revision == 0 {
+	if d.Delivered || d.Synchronized && d.Revision == 0 {
 		return
 	}
 	if n := len(v.uses); n == 0 || v.uses[n-1].period != stored.From || v.uses[n-1].revision != d.Revision {
