@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/timeshift"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // ErrNoClock is wrapped when a broker answers and does not tell its time.
@@ -19,23 +21,43 @@ var ErrNoClock = errors.New("the broker does not tell its time")
 // Sluice's broker tells it to whoever may see the topic. Apache's has it, to a second, in
 // its runtime information, which under access control takes the right to read the cluster.
 func (c *Client) BrokerTime(ctx context.Context, mq protocol.MessageQueue) (time.Time, error) {
+	reading, err := c.BrokerClock(ctx, mq)
+	return reading.Now, err
+}
+
+// A BrokerClock is a reading of a broker's clock.
+type BrokerClock struct {
+	Now    time.Time
+	shifts timeshift.Shifts
+}
+
+// StoredAt returns when a message was stored, by the same clock as Now. That differs from its store time if a Sluice
+// broker has seen its clock being set in between.
+func (b BrokerClock) StoredAt(m *message.Message) time.Time {
+	return time.UnixMilli(m.StoreTimestamp + b.shifts.At(m.PhysicalOffset))
+}
+
+// BrokerClock is BrokerTime for a caller that needs the ages of messages.
+func (c *Client) BrokerClock(ctx context.Context, mq protocol.MessageQueue) (BrokerClock, error) {
 	request := protocol.NewRequest(protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: c.ns.wrap(mq.Topic), QueueID: mq.QueueID}, nil)
 	request.AddField(protocol.FieldClock, "?")
 	resp, err := c.callMaster(ctx, mq, request)
 	if err != nil {
-		return time.Time{}, err
+		return BrokerClock{}, err
 	}
 	told, _ := resp.Fields.Get(protocol.FieldClock)
 	if ms, err := strconv.ParseInt(string(told), 10, 64); err == nil {
-		return time.UnixMilli(ms), nil
+		shifts, _ := resp.Fields.Get(protocol.FieldClockShifts)
+		return BrokerClock{time.UnixMilli(ms), timeshift.Parse(string(shifts))}, nil
 	}
 	resp, err = c.callMaster(ctx, mq, protocol.NewRequest(protocol.GetBrokerRuntimeInfo, nil, nil))
 	if refusal, ok := errors.AsType[*protocol.Error](err); ok && refusal.Code != protocol.SystemBusy {
-		return time.Time{}, fmt.Errorf("%w: %w", ErrNoClock, err)
+		return BrokerClock{}, fmt.Errorf("%w: %w", ErrNoClock, err)
 	} else if err != nil {
-		return time.Time{}, err
+		return BrokerClock{}, err
 	}
-	return timeOfRuntime(resp.Body)
+	now, err := timeOfRuntime(resp.Body)
+	return BrokerClock{Now: now}, err
 }
 
 // timeOfRuntime adds how long a broker has run to when it started.

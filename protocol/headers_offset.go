@@ -157,6 +157,9 @@ func (h *ResetOffsetRequest) bind(b *binder) {
 // into the same field of the answer, in ms since 1970. Apache's passes over it.
 const FieldClock = "sluiceClock"
 
+// FieldClockShifts, beside FieldClock in a response, says how far the clock has been set since it gave store times.
+const FieldClockShifts = "sluiceClockShifts"
+
 const (
 	// FieldSubscribersOf, in a GetConsumerListByGroupRequest, names a topic. Sluice's broker then lists only the
 	// members that subscribe to it.

@@ -43,8 +43,9 @@ func sure[T any](value T, err error) T {
 	return value
 }
 
-func rocketCommander(t *testing.T) commander {
-	c := startCluster(t)
+func rocketCommander(t *testing.T) commander { return commanderAt(t, startCluster(t)) }
+
+func commanderAt(t *testing.T, c *cluster) commander {
 	p, reader := newProducer(t, c.namesrv), newClient(t, c.namesrv)
 	queue := sure(p.Route(deadline(t), "commands")).Write[0]
 	return commander{

@@ -49,3 +49,27 @@ func TestStoredCommandExpires(t *testing.T) {
 		}
 	})
 }
+
+func TestStepAtTheCoreChangesNoAgeOfACommand(t *testing.T) {
+	for _, ahead := range [][2]time.Duration{{unsetClock, 0}, {0, 72 * time.Hour}, {time.Hour, 0}} {
+		bubble(t, func(t *testing.T) {
+			core := startCluster(t)
+			c := commanderAt(t, core)
+			c.sub.To = "orders"
+			core.step.Store(int64(ahead[0]))
+			c.publish("old", "30s")
+			c.publish("before", "10m")
+			time.Sleep(time.Minute)
+			core.step.Store(int64(ahead[1]))
+			c.publish("after", "30s")
+			s := start(t, t.TempDir(), map[string]upstream.Sender{"core": c.sender()}, func(o *setup) {
+				o.Downlinks, o.DefaultQueues = downlink.Settings{"d": c.sub}, 1
+			})
+			time.Sleep(3 * time.Second)
+			core.step.Store(int64(ahead[0]))
+			c.publish("online", "30s")
+			time.Sleep(3 * time.Second)
+			s.wantLocal("before", "after", "online")
+		})
+	}
+}

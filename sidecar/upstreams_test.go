@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,6 +37,7 @@ type cluster struct {
 	spool   *spool.Spool
 	stop    func()
 	skew    time.Duration                       // of the broker's wall clock, from its next start
+	step    atomic.Int64                        // ns that are added to it at once
 	guard   func(*remoting.Conn) remoting.Guard // likewise; may be nil
 }
 
@@ -55,7 +57,7 @@ func startCluster(t testing.TB) *cluster {
 func (c *cluster) start() {
 	c.t.Helper()
 	skew := c.skew
-	now := func() time.Time { return time.Now().Add(skew) }
+	now := func() time.Time { return time.Now().Add(skew + time.Duration(c.step.Load())) }
 	sp, err := spool.Open(spool.Options{Dir: c.dir, Now: now, SegmentBytes: 1 << 20, MaxMessageBytes: 128 << 10})
 	if err != nil {
 		c.t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/timeshift"
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -36,6 +37,9 @@ type ClockChange = commitlog.ClockChange
 // WatchClock calls f now, and then before the first append after each step of the wall clock. Appends wait for f, which
 // replaces an earlier one.
 func (s *Spool) WatchClock(f func(ClockChange)) { s.log.WatchClock(f) }
+
+// Shifts returns what moves the store times that were given since Open to a later setting of the clock.
+func (s *Spool) Shifts(to clock.Setting) timeshift.Shifts { return s.log.Shifts(to) }
 
 // Activity paces the housekeeping of the parts that are built on the spool. Appends and moves of cursors count as work.
 func (s *Spool) Activity() *wake.Activity { return &s.dir.Activity }

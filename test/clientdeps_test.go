@@ -20,6 +20,7 @@ var clientDependencies = []string{
 	module + "/internal/rocketmq/handler",
 	module + "/internal/rocketmq/lookup",
 	module + "/internal/rocketmq/queueepoch",
+	module + "/internal/rocketmq/timeshift",
 	module + "/internal/sched/longlock",
 	module + "/internal/sched/membudget",
 	module + "/internal/sched/wake",

@@ -101,8 +101,9 @@ type puller struct {
 	committed int64                  // the last offset that this puller has committed
 	master    string                 // its address at the start of the session; "" if there was none
 	clock     clock
-	warned    bool // that the broker does not tell its time
-	proxied   bool // a long pull has failed although its connection works
+	reading   client.BrokerClock // from which clock goes on
+	warned    bool               // that the broker does not tell its time
+	proxied   bool               // a long pull has failed although its connection works
 }
 
 func (p *puller) run(ctx context.Context) {
@@ -203,10 +204,11 @@ func (p *puller) take(ctx context.Context, result client.CheckedPull, first bool
 		return p.redirect(ctx, result)
 	}
 	arrivals := p.arrivals(result.Messages)
-	if slices.ContainsFunc(arrivals, func(a arrival) bool { return p.ttl(&a) > 0 }) {
+	if slices.ContainsFunc(arrivals, p.needsClock) {
 		if err := p.readClock(ctx); err != nil {
 			return err
 		}
+		arrivals = p.arrivals(result.Messages)
 	}
 	if err := p.land(ctx, p.part, arrivals, p.clock); err != nil {
 		return err
@@ -245,7 +247,7 @@ func (p *puller) arrivals(messages []*message.Message) (arrivals []arrival) {
 		arrivals = append(arrivals, arrival{
 			Message: ingest.Message{Body: m.Body, Flag: m.Flag, SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp,
 				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: key, Mark: p.markOf(p.part, positionOf(m))},
-			properties: props, stored: time.UnixMilli(m.StoreTimestamp), place: fmt.Sprintf("%s %s offset %d", p.From, p.part, m.QueueOffset),
+			properties: props, stored: p.reading.StoredAt(m), place: fmt.Sprintf("%s %s offset %d", p.From, p.part, m.QueueOffset),
 		})
 	}
 	return arrivals
@@ -263,21 +265,25 @@ func wanted(expression, tag string) bool {
 		slices.ContainsFunc(strings.Split(expression, "||"), func(t string) bool { return strings.TrimSpace(t) == tag })
 }
 
+// needsClock reports whether the broker's clock must be read for a message. An earlier reading expires none, because
+// that clock may have been set since.
+func (p *puller) needsClock(a arrival) bool {
+	ttl := p.ttl(&a)
+	return ttl > 0 && (time.Since(p.clock.at) >= clockInterval || p.clock.since(a.stored) >= ttl)
+}
+
 func (p *puller) readClock(ctx context.Context) error {
-	if !p.clock.at.IsZero() && time.Since(p.clock.at) < clockInterval {
-		return nil
-	}
-	said, err := p.client.BrokerTime(ctx, p.queue)
+	reading, err := p.client.BrokerClock(ctx, p.queue)
 	// Apache's broker denies the request to a user who may only subscribe.
 	rejection, rejected := errors.AsType[*protocol.Error](err)
 	if errors.Is(err, client.ErrNoClock) || rejected && rejection.Code == protocol.NoPermission {
 		if !p.warned {
 			p.log.Warn("times to live depend on the clock of this host", "queue", p.part, "err", err)
 		}
-		said, p.warned = time.Now(), true
+		reading.Now, p.warned = time.Now(), true
 	} else if err != nil {
 		return fmt.Errorf("ask the broker for its time: %w", err)
 	}
-	p.clock = clock{said, time.Now()}
+	p.reading, p.clock = reading, clock{reading.Now, time.Now()}
 	return nil
 }

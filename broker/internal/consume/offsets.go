@@ -3,7 +3,6 @@ package consume
 import (
 	"context"
 	"strconv"
-	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
@@ -125,7 +124,11 @@ func (o *Offsets) Max(_ context.Context, _ *remoting.Conn, req *protocol.Command
 	}
 	resp, err := offsetResponse(queue.Max())
 	if _, requested := req.Fields.Get(protocol.FieldClock); requested && err == nil {
-		resp.AddField(protocol.FieldClock, strconv.FormatInt(time.Now().UnixMilli(), 10))
+		now := o.spool.Clock().Read()
+		resp.AddField(protocol.FieldClock, strconv.FormatInt(now.Time.UnixMilli(), 10))
+		if shifts := o.spool.Shifts(now.Wall); len(shifts) > 0 {
+			resp.AddField(protocol.FieldClockShifts, shifts.String())
+		}
 	}
 	return resp, err
 }
