@@ -212,11 +212,17 @@ func (r *reader) recoverRecord(e Entry, err error, into *commitlog.Records, v *m
 	if errors.Is(err, commitlog.ErrNoRecord) {
 		err = s.repairedRecord(q, r.at, e, into, v)
 	}
-	if errors.Is(err, commitlog.ErrNoRecord) && r.at >= q.StoredMin() { // otherwise retention deleted it just now
+	if errors.Is(err, commitlog.ErrNoRecord) && !s.deletedByRetention(q, r.at, e) {
 		s.unreadable.Add(1)
 		s.dir.RecordLoss(storedir.Loss{Topic: q.Topic(), Queue: q.id, From: r.at, To: r.at + 1, Cause: commitlog.CauseRot})
 	}
 	return err
+}
+
+// deletedByRetention reports whether retention explains why the record of an entry is missing. A segment leaves the log
+// first, then the queues' minimums rise, and then minsBase. So minsBase must be read before the minimum.
+func (s *Store) deletedByRetention(q *Queue, at int64, e Entry) bool {
+	return s.minsBase.Load() <= e.LogOffset && e.LogOffset < s.log.Begin() || at < q.StoredMin()
 }
 
 func match(filter Filter, v *message.View) (err error) {

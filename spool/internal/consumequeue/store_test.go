@@ -101,6 +101,18 @@ func TestQueuesAndCursorsFollowDeletedSegments(t *testing.T) {
 	})
 }
 
+func TestReadBeforeTheMinimumFollowsIsNoDamage(t *testing.T) {
+	eachLayout(t, func(t *testing.T, f *fixture) {
+		q := f.Queue("A", 0)
+		f.put(q, letters...)
+		f.checkpoint()
+		must(t, f.log.Segments().RetireFirst())
+		if got := f.texts(q); strings.HasPrefix(got, "a") || len(f.dir.Losses()) > 0 {
+			t.Errorf("read %q, with the losses %v", got, f.dir.Losses())
+		}
+	})
+}
+
 // The repair of a damaged entry finds the topic's current message, not the deleted one with the same offset.
 func TestEntryIsRepairedAfterADeletion(t *testing.T) {
 	eachLayout(t, func(t *testing.T, f *fixture) {
