@@ -229,8 +229,9 @@ func TestWrongClocksConfirmEachOther(t *testing.T) {
 			hear := func() { s.edge.spool.Clock().Observe("upstream core", s.Now(), 0) }
 			hear()
 			s.read()
-			s.Set(0)
+			s.Set(20 * time.Second)
 			s.read()
+			s.Set(0)
 			if heardAgain {
 				hear()
 				s.serve()

@@ -95,7 +95,8 @@ func (p *period) follow(r clock.Reading, revision int64) {
 func (p *period) bestSetting(r clock.Reading) clock.Setting {
 	offered := r.Best
 	// The hosts that have confirmed an earlier setting may have been set too, so they must be heard again first.
-	if within(jitter, p.stored(), r.Wall) && clock.IsSet(r.Time) && !offered.Synchronized && !within(clock.Tolerance, offered, r.Told) {
+	doubtful := clock.IsSet(r.Time) && !offered.Synchronized && !within(clock.Tolerance, offered, r.Told)
+	if doubtful && !within(jitter, offered, p.newest().Setting) {
 		offered = r.Wall
 	}
 	best := p.newest().Then(offered, r.Uptime)
