@@ -26,7 +26,10 @@ var clockSteps = []time.Duration{20 * time.Second, 10 * time.Minute, 8 * time.Ho
 func stepClock(sign time.Duration) func(step) {
 	return func(st step) {
 		h := st.victim()
-		waiver, began := st.waiveDelays(), st.awaitTenure()
+		waiver, began := st.waiveDelays(), st.noteTenure()
+		if sign > 0 { // the delays from another boot or master follow the wall clock
+			st.waiveDelays().Close(began.since)
+		}
 		h.setClock(sign * pick(st.rng, clockSteps))
 		st.sleep(st.hold / 2)
 		if st.rng.IntN(3) == 0 && st.kind&restartable != 0 {
@@ -37,7 +40,7 @@ func stepClock(sign time.Duration) func(step) {
 		st.sleep(st.hold / 2)
 		h.awaitClockReport()
 		h.setClock(0)
-		st.judgeDelays(waiver, began)
+		st.judgeDelays(waiver, began.tenure)
 	}
 }
 

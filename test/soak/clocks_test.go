@@ -76,6 +76,22 @@ type tenure struct {
 	booted, term int64
 }
 
+// A seenTenure has begun before a time.
+type seenTenure struct {
+	tenure
+	since time.Time
+}
+
+// noteTenure returns the present tenure, with the time at which it was first noted.
+func (at *site) noteTenure() seenTenure {
+	seen := seenTenure{at.awaitTenure(), time.Now()}
+	if last := at.lastTenure.Load(); last != nil && last.tenure == seen.tenure {
+		return *last
+	}
+	at.lastTenure.Store(&seen)
+	return seen
+}
+
 func (at *site) tenure() (tenure, error) {
 	master, err := at.master()
 	if err != nil {

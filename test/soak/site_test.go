@@ -44,7 +44,8 @@ type site struct {
 	spare  *host   // runs the clones of a single edge
 	causes causes
 
-	gapsSeen map[int64]time.Time // when each version of a gap record was first read
+	gapsSeen   map[int64]time.Time // when each version of a gap record was first read
+	lastTenure atomic.Pointer[seenTenure]
 
 	config  string // template
 	token   []byte
