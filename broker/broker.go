@@ -50,6 +50,8 @@ type Broker struct {
 	delays    *delay.Scheduler
 	settings  *settings.Table
 	groupSync *groupSync
+
+	commandTopic *commandTopic
 }
 
 // New opens the tables and the door of an engine on an open spool, which the
@@ -239,6 +241,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	answering := b.sharedParts(o, b.settings)
 	answering.consume = consume.New(b.consumeOptions(o))
 	b.groupSync = &groupSync{registrar: b.registrar, routes: b.routes, groups: b.groups, log: o.Logger, tried: make(chan struct{})}
+	b.commandTopic = &commandTopic{access: b.access, registrar: b.registrar, routes: b.routes, topics: b.topics, log: o.Logger}
 	administration := b.adminOptions(o)
 	administration.DeleteMessages = b.produce.deleteMessages
 	if len(o.NameServers) > 0 {
@@ -293,6 +296,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { b.routeWatcher.Run(ctx); return nil })
 	registered := b.registrar.NextAttempt()
 	group.Go(func() error { b.groupSync.run(ctx, registered); return nil })
+	group.Go(func() error { b.commandTopic.run(ctx); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
 	group.Go(func() error { return b.rates.Run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })

@@ -292,6 +292,9 @@ type Sidecar struct {
 	Lanes []Lane `koanf:"routes" default:"[{topics: ['*'], upstream: core}]" reload:"live" overlay:"true" explicit:"write out which topics go to which upstream"`
 	// Messages that an upstream rejects permanently. See docs/guarantees.md#dead-letters.
 	DeadLetters DeadLetters `koanf:"dead_letters" reload:"live"`
+	// Fetch the commands for this edge and for `all` from the core that it has joined, into the local topic `commands`. A downlink
+	// that is named `commands`, or reads that topic, takes the place of this one.
+	Commands bool `koanf:"commands" reload:"live" overlay:"true"`
 	// Subscriptions that copy upstream messages into local topics, under names that you choose. See docs/reference/forwarding.md#downlinks.
 	Downlinks map[string]Downlink `koanf:"downlinks" reload:"live" overlay:"true"`
 

@@ -20,7 +20,7 @@ type Overlay struct {
 	Fresh bool
 }
 
-const overlayKeys = "an overlay can set only log.level and, below sidecar, streams, removed_streams, routes, downlinks, " +
+const overlayKeys = "an overlay can set only log.level and, below sidecar, streams, removed_streams, routes, commands, downlinks, " +
 	"the limits of inputs other than syslog, and the rate, daily_budget, linger, fresh_share, profile and profiles of an upstream"
 
 // Check returns the Problems that the overlay would have at any edge.

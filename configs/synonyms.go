@@ -39,7 +39,7 @@ var keySynonyms = []term{
 	{topOrSidecar, "upstream output outputs sink sinks exporters destination destinations targets", "/sidecar.upstreams"},
 	{topOrSidecar, "bridge bridges connection remotes leafnodes", "/sidecar.upstreams"},
 	{topOrSidecar, "route routing pipelines forwarders filters transforms processors lanes", "/sidecar.routes"},
-	{topOrSidecar, "downlink subscriptions commands", "/sidecar.downlinks"},
+	{topOrSidecar, "downlink subscriptions", "/sidecar.downlinks"},
 	{topOrSidecar, "spool buffer", "/sidecar.store"},
 	{topOrSidecar, "dlq dead_letter_queue", "/sidecar.dead_letters"},
 	{"sidecar", "id name edge site node_id", "edge_id"},

@@ -90,6 +90,31 @@ func topicRules(topics []string) ruleSet {
 	return newRuleSet(rules)
 }
 
+// Allows reports whether a list of an edge's topics, as in a token, covers a topic.
+func Allows(topics []string, topic string) bool {
+	rules := topicRules(topics)
+	return rules.grant(topic) != nil
+}
+
+// HasReceivers reports whether an enrolled edge may receive a topic. The channel is closed when the enrollments change.
+func (c *Control) HasReceivers(topic string) (found bool, changed <-chan struct{}) {
+	changed = c.digest.changes()
+	for edge := range c.edges.Load().View().All() {
+		if c.MayReceive(edge, topic) {
+			return true, changed
+		}
+	}
+	return false, changed
+}
+
+// MayReceive reports whether an edge is enrolled, is not revoked, and has a topic among those that it may consume.
+func (c *Control) MayReceive(edge, topic string) bool {
+	row := c.edges.Load().View().Get(edge)
+	return slices.ContainsFunc(row.hosts(), func(host enrollment) bool {
+		return !host.Revoked && Allows(row.Receive.or(strings.Fields(host.Receive)), topic)
+	})
+}
+
 // grant returns the rule that allows a topic, or nil.
 func (s *ruleSet) grant(topic string) *rule {
 	if r := s.closest(rights.Topic, []byte(topic), rights.All, netip.Addr{}); r != nil && !r.deny {

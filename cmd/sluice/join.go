@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
@@ -32,7 +33,8 @@ func newJoin(s streams) *cobra.Command {
 forwards to the core. With - as the token, it is read from standard input. HTTPS_PROXY applies.
 
 On a host with the package, root's default file is /etc/sluice/sluice.yaml. Its example address is replaced.
-The file gets sidecar.remote: manage, which lets the core inspect and configure the edge.
+The file gets sidecar.remote: manage, which lets the core inspect and configure the edge, and sidecar.commands,
+which fetches the commands of 'sluice edge send' if the token allows that.
 No other file is changed. An edge joins again with the same -c, if its status says join-needed or the token is for its id.
 It keeps its configuration and its messages, and needs a restart.`,
 		Example: "  sluice join sluice1-eyJh... -c edge.yaml\n  sluice join - --id plant-7 < token.txt",
@@ -143,19 +145,22 @@ data: %s
 
 sidecar:
   remote: manage # what the core may do: off, read or manage
+%s
   upstreams:
     core:
       url: %s
-  # For commands from the core:
-  # downlinks:
-  #   commands: {upstream: core, from: commands, tags: "all || {edge}"}
-`, yamlText(j.to.data), yamlText(gateway.EnrolledURLs(j.token.Addresses)))
+`, yamlText(j.to.data), commandsLine(j.token), yamlText(gateway.EnrolledURLs(j.token.Addresses)))
+}
+
+// commandsLine returns the line of a configuration that sets sidecar.commands, as far as the token allows it.
+func commandsLine(token *enroll.Token) string {
+	return fmt.Sprintf("  commands: %t # fetch the core's commands into the local topic commands", access.Allows(token.Receive, enroll.CommandTopic))
 }
 
 // replaceExample reads the file again, because it may have been edited during the join.
 func (j *joining) replaceExample() error {
 	text, err := os.ReadFile(j.to.file)
-	if edited := withGateways(text, gateway.EnrolledURLs(j.token.Addresses)); edited != nil {
+	if edited := withGateways(text, j.token); edited != nil {
 		err = replaceFile(j.to.file, edited)
 	}
 	if err != nil {
@@ -179,7 +184,7 @@ func (j *joining) load(l configs.Loader) (*configs.Config, error) {
 			l.Set = append(l.Set, "sidecar.upstreams."+name+".token="+j.token.Text())
 		}
 	}
-	if edited := withGateways(text, gateway.EnrolledURLs(j.token.Addresses)); edited != nil && len(c.Sidecar.Upstreams) == 1 && !c.Has(configs.RoleNamesrv) {
+	if edited := withGateways(text, j.token); edited != nil && len(c.Sidecar.Upstreams) == 1 && !c.Has(configs.RoleNamesrv) {
 		text, j.example = edited, true
 	}
 	return l.Parse(text)

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
 )
 
 const (
@@ -24,20 +26,24 @@ var exampleUpstream = regexp.MustCompile(`(?m)^( {6})namesrv: \[127\.0\.0\.1:987
 var (
 	upstreamsKey = regexp.MustCompile(`(\r?\n) {2}upstreams:`)
 	remoteKey    = regexp.MustCompile(`(?m)^( {2}|sidecar\.)["']?remote["']? *:`)
+	commandsKey  = regexp.MustCompile(`(?m)^( {2}|sidecar\.)["']?commands["']? *:`)
 )
 
-// withGateways returns a configuration with urls in place of the package's example address, or nil if it does not
-// have exactly one. It adds sidecar.remote unless the owner has set it. All other text stays as it is.
-func withGateways(text []byte, urls string) []byte {
+// withGateways returns a configuration with the token's gateways in place of the package's example address, or nil if it does not
+// have exactly one. It adds sidecar.remote and sidecar.commands unless the owner has set them. All other text stays as it is.
+func withGateways(text []byte, token *enroll.Token) []byte {
 	found := exampleUpstream.FindAllSubmatchIndex(text, -1)
 	if len(found) != 1 {
 		return nil
 	}
-	text = fmt.Appendf(nil, "%surl: %s%s", text[:found[0][3]], yamlText(urls), text[found[0][1]:])
-	if remoteKey.Match(text) {
-		return text
+	text = fmt.Appendf(nil, "%surl: %s%s", text[:found[0][3]], yamlText(gateway.EnrolledURLs(token.Addresses)), text[found[0][1]:])
+	if !remoteKey.Match(text) {
+		text = upstreamsKey.ReplaceAll(text, []byte("${1}  remote: manage # what the core may do: off, read or manage${0}"))
 	}
-	return upstreamsKey.ReplaceAll(text, []byte("${1}  remote: manage # what the core may do: off, read or manage${0}"))
+	if !commandsKey.Match(text) {
+		text = upstreamsKey.ReplaceAll(text, []byte("${1}"+commandsLine(token)+"${0}"))
+	}
+	return text
 }
 
 // isUnusedPackagedConfig reports whether a file is the package's, unchanged, and no sidecar has a store in data.

@@ -36,7 +36,8 @@ func TestJoinChangesOnlyThePackagesExampleAddress(t *testing.T) {
 		}
 		call(t, nil, "join", token[:20], token[20:], "-c", file).want(t, exitOK, "wrote the core's address")
 		want := strings.Replace(text, "namesrv: [127.0.0.1:9876]", `url: "sluice://`+address+`"`, 1)
-		want = strings.Replace(want, "  upstreams:", "  remote: manage # what the core may do: off, read or manage\n  upstreams:", 1)
+		want = strings.Replace(want, "  upstreams:", "  remote: manage # what the core may do: off, read or manage\n"+
+			"  commands: true # fetch the core's commands into the local topic commands\n  upstreams:", 1)
 		info, err := os.Stat(file)
 		fixture.Must(t, err)
 		if have, mode := filesIn(t, dir)[file], info.Mode(); have != want || mode != 0o640 {

@@ -2,11 +2,13 @@ package routing
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	routelookup "github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -44,7 +46,7 @@ func (c *CreationCheck) AwaitRoute(ctx context.Context) {
 
 // Admit returns an error if a send must not create the topic on this broker. It returns nil if no name server responds.
 func (c *CreationCheck) Admit(ctx context.Context, topic string) error {
-	brokers := c.brokersOf(ctx, topic)
+	brokers, _ := c.routes.brokersOf(ctx, topic)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, b := range brokers {
@@ -65,16 +67,31 @@ func (c *CreationCheck) Admit(ctx context.Context, topic string) error {
 }
 
 // brokersOf returns a topic's brokers. It asks only name servers at which this broker is registered.
-func (c *CreationCheck) brokersOf(ctx context.Context, topic string) []*routelookup.Broker {
-	route, _, err := c.routes.nameServers.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
-		if !c.routes.registrar.registeredAt(server) {
+func (r *Routes) brokersOf(ctx context.Context, topic string) ([]*routelookup.Broker, error) {
+	route, _, err := r.nameServers.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
+		if !r.registrar.registeredAt(server) {
 			return nil, remoting.ErrNotSent
 		}
 		h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}
-		return c.routes.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
+		return r.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
 	})
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	return route.Brokers
+	return route.Brokers, nil
+}
+
+// Exists reports whether any broker has a topic, even one that is away.
+func (r *Routes) Exists(ctx context.Context, topic string) (bool, error) {
+	brokers, err := r.brokersOf(ctx, topic)
+	if errcode.Is(err, protocol.TopicNotExist) {
+		return false, nil
+	}
+	return len(brokers) > 0, err
+}
+
+// IsFirstMaster reports whether the name servers list no master of the cluster whose name sorts before this broker's.
+func (r *Routes) IsFirstMaster(ctx context.Context) bool {
+	route, err := r.Fetch(ctx, r.registrar.header.ClusterName)
+	return err == nil && !slices.ContainsFunc(route.Brokers, func(b *routelookup.Broker) bool { return b.Address != "" && b.Name < r.Broker() })
 }
