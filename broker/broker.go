@@ -233,7 +233,8 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	queueLocks := &queueLocks{locks: lockTable, groups: b.groups, topics: b.topics}
 	returns := &returns{topics: b.topics, groups: b.groups, locks: b.locks, spool: sp, live: &b.live,
 		access: b.access, release: b.produce.releaseForResponse, stats: b.stats}
-	replier := &replier{admission: &b.produce.admission, reach: b.ClientConn, host: func() netip.AddrPort { return b.address }, log: o.Logger}
+	replier := &replier{admission: &b.produce.admission, reach: b.ClientConn, host: func() netip.AddrPort { return b.address }, log: o.Logger,
+		relay: o.RelayReply, edges: edgeReplies{admission: &b.produce.admission, spool: sp, stored: returns.stored, topic: o.Cluster + message.ReplyTopicSuffix}}
 	if o.StoreReplies {
 		replier.store = b.Put
 	}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -49,6 +50,9 @@ type Options struct {
 	UpstreamDelays func(topic string) bool
 	// Withholds (may be nil) reports whether a consumer must skip a record that it wants. It needs UpstreamDelays.
 	Withholds func(v message.View) bool
+	// RelayReply (may be nil) is offered each reply. If it reports that the requester is at another server, its error
+	// is the outcome.
+	RelayReply func(ctx context.Context, reply *message.Message) (remote bool, err error)
 
 	VIPChannel bool // the port two below that of Listen is served as well
 	SlaveReads bool // groups may be sent to a slave for what is not in memory any more

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -32,6 +33,8 @@ type replier struct {
 	store func(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message) ([]PutResult, error)
 	host  func() netip.AddrPort
 	log   *slog.Logger
+	relay func(context.Context, *message.Message) (remote bool, err error) // see Options.RelayReply
+	edges edgeReplies
 }
 
 // reply answers 324 and 325 when the client that asked has the reply, or with why it
@@ -43,10 +46,15 @@ func (r *replier) reply(ctx context.Context, c *remoting.Conn, req *protocol.Com
 	if err == nil {
 		err = checkSendHeader(&h)
 	}
-	if err == nil && r.store != nil {
+	fromEdge := access.EdgeOf(c) != nil
+	if err == nil && fromEdge {
+		err = r.edges.admit(c, req, &h)
+	}
+	stores := r.store != nil && !fromEdge // an edge stores only in its topics, and at its rate
+	if err == nil && stores {
 		err = r.admission.mayReach(c, req, h.Properties)
 	}
-	if err == nil && r.admission.namesAnother(c, h.Properties) {
+	if err == nil && !fromEdge && r.admission.namesAnother(c, h.Properties) {
 		h.Properties = r.admission.withOrigin(c, "", h.Properties)
 	}
 	if err == nil {
@@ -58,7 +66,7 @@ func (r *replier) reply(ctx context.Context, c *remoting.Conn, req *protocol.Com
 		refusal.AddField(message.PropertyMessageRegion, r.admission.region) // see appendSendRefusal
 		return refusal, nil
 	}
-	if r.store != nil {
+	if stores {
 		r.keep(ctx, c.RemoteAddr(), &h, req.Body, answer)
 	}
 	resp := protocol.NewResponse(protocol.Success, "", answer, nil)
@@ -75,6 +83,14 @@ func (r *replier) push(ctx context.Context, from netip.AddrPort, h *protocol.Sen
 	}
 	if len(body) > r.admission.maxMessage {
 		return 0, tooLarge(len(body), r.admission.maxMessage)
+	}
+	if r.relay != nil {
+		remote, err := r.relay(ctx, &message.Message{
+			Flag: h.Flag, SysFlag: message.SysFlag(h.SysFlag), BornTimestamp: h.BornTimestamp, Body: body, Properties: h.Properties,
+		})
+		if remote {
+			return queue, err
+		}
 	}
 	asker, ok := message.Property(h.Properties, message.PropertyReplyToClient)
 	if !ok {

@@ -1,5 +1,8 @@
 package protocol
 
+// FieldRequestOffset is Sluice's field of a reply (325) from a sidecar: the log offset of the request that it answers.
+const FieldRequestOffset = "sluiceRequestOffset"
+
 // PushReplyMessageRequest (326) hands a reply to the client that asked; its body is the
 // message's.
 type PushReplyMessageRequest struct {

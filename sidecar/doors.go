@@ -89,7 +89,7 @@ func (o *Options) farewell() time.Duration {
 
 func (s *Sidecar) openIngest(o Options, sp *spool.Spool, queues *queueCounts) (err error) {
 	s.ingest, err = ingest.New(ingest.Options{
-		Epoch: s.edge.Epoch(), Gaps: s.streams, Screen: s.screen(), Logger: o.Logger,
+		Epoch: s.edge.Epoch(), Gaps: s.streams, Screen: s.screen(), Reply: s.reply, Logger: o.Logger,
 		Engine: s.engine, Spool: sp, Access: o.Access, Settings: o.Ingest, Visible: s.engine.Visible(nil),
 		OrderingKey:  func(topic string) string { return s.streams.Of(topic).Policy().OrderingKey },
 		Queues:       func(topic string) int { return queues.settled(s.engine.Topics(), topic) },

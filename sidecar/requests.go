@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"bytes"
+	"context"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -10,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/replyto"
 )
 
 // screen returns the engine's broker.Screen. Beyond ingest.Screen, it rejects a message that goes round
@@ -52,4 +54,18 @@ func requester(props []byte) (clientID string, ok bool) {
 	_, consumed := message.Property(props, message.PropertyCluster)
 	_, forwarded := message.Property(props, cargo.PropertyEdge)
 	return string(id), len(id) > 0 && len(id) <= maxRequesterID && !consumed && !forwarded
+}
+
+// relayReply is the engine's broker.Options.RelayReply.
+func (s *Sidecar) relayReply(ctx context.Context, reply *message.Message) (remote bool, err error) {
+	token := replyto.TokenOf(reply.Properties)
+	if token == "" {
+		return false, nil
+	}
+	return true, s.reply(ctx, token, reply)
+}
+
+// reply is ingest.Options.Reply. The downlinks are opened after the inputs.
+func (s *Sidecar) reply(ctx context.Context, token string, reply *message.Message) error {
+	return s.downlinks.Reply(ctx, token, reply)
 }

@@ -183,7 +183,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Screen: s.screen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, OriginQueue: s.topics.originQueue, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
 		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels, Replication: o.Replication.ofEngine(),
-		Withholds: s.withholds,
+		Withholds: s.withholds, RelayReply: s.relayReply,
 	}, sp)
 	if err != nil {
 		return nil, fmt.Errorf("open the RocketMQ input: %w", err)

@@ -110,16 +110,16 @@ var neighbours = map[string][]string{
 	// The sidecar composes its parts; all doors lead to ingest.
 	"sidecar":                         {"sidecar/...", "internal/observe/console/source"},
 	"internal/observe/console/source": {"sidecar/deadletters", "sidecar/status", "sidecar/streams"},
-	"sidecar/ingest":                  {"sidecar/internal/expiry", "sidecar/streams"},
+	"sidecar/ingest":                  {"sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/streams"},
 	"sidecar/lanes":                   {"sidecar/internal/expiry", "sidecar/internal/timestamps", "sidecar/deadletters", "sidecar/streams"},
 	"sidecar/simulate":                {"sidecar/lanes", "sidecar/status", "sidecar/streams"},
 	"sidecar/status":                  {"sidecar/deadletters", "sidecar/downlink", "sidecar/ingest", "sidecar/lanes", "sidecar/streams"},
-	"sidecar/web":                     {"sidecar/ingest"},
-	"sidecar/mqtt":                    {"sidecar/internal/expiry", "sidecar/ingest"},
+	"sidecar/web":                     {"sidecar/internal/replyto", "sidecar/ingest"},
+	"sidecar/mqtt":                    {"sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/ingest"},
 	"sidecar/syslog":                  {"sidecar/ingest"},
 	"sidecar/internal/keyorder":       {"sidecar/streams"},
 	"sidecar/tail":                    {"sidecar/ingest"},
-	"sidecar/downlink":                {"sidecar/internal/expiry", "sidecar/ingest", "sidecar/internal/checkpoints", "sidecar/streams"},
+	"sidecar/downlink":                {"sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/ingest", "sidecar/internal/checkpoints", "sidecar/streams"},
 
 	"sidecar/internal/checkpoints": {"sidecar/ingest"},
 

@@ -31,7 +31,7 @@ var sidecarRequests = map[protocol.RequestCode]bool{
 	protocol.ReportEdge: true, protocol.AnnounceEdge: true,
 	// Downlinks.
 	protocol.PullMessage: true, protocol.QueryConsumerOffset: true, protocol.UpdateConsumerOffset: true,
-	protocol.GetMaxOffset: true, protocol.SearchOffsetByTimestamp: true,
+	protocol.GetMaxOffset: true, protocol.SearchOffsetByTimestamp: true, protocol.SendReplyMessageV2: true,
 }
 
 // admitEdge decides on a request of an enrolled edge.
@@ -58,6 +58,11 @@ func (g *guard) authorizeEdge(id *enroll.Identity, req *protocol.Command) *proto
 	switch g.code {
 	case protocol.ReportEdge: // its topic is for access rules
 		return nil
+	case protocol.SendReplyMessageV2:
+		if _, named := req.Fields.Get(protocol.FieldRequestOffset); !named {
+			return protocol.Errorf(protocol.NoPermission, "edge %s may not send a reply that names no request", r.edge)
+		}
+		return nil // the broker reads that request, and asks GivesEdge
 	case protocol.SendMessageV2, protocol.SendBatchMessage:
 		if _, numbered := req.Fields.Get(protocol.FieldSequence); numbered { // the slots are those of users
 			return protocol.Errorf(protocol.NoPermission, "edge %s may not number its sends", r.edge)
@@ -135,6 +140,12 @@ func MayCommand(conn *remoting.Conn, topic string, properties []byte) error {
 	countDenial(conn)
 	return protocol.Errorf(protocol.NoPermission, "edge %s has no permission to access Topic:%s with the tag %s, which makes it a command for other edges: %s",
 		id.Edge, topic, tag, r.denyTopic(strings.Clone(topic), rights.Pub))
+}
+
+// GivesEdge reports whether the downlinks of an enrolled edge may fetch a message.
+func (c *Control) GivesEdge(id *enroll.Identity, topic string, properties []byte) bool {
+	tag, _ := message.Property(properties, message.PropertyTags)
+	return id.Rescues == "" && c.roleOf(id).mayReceive(topic) && !c.isForAnother(id.Edge, []byte(topic), tag)
 }
 
 var errForAnother = protocol.Errorf(protocol.NoPermission, "the message is for another edge")

@@ -16,6 +16,7 @@ func newUserCreate(s streams) *cobra.Command {
 		Short: "Create a user on the servers that lack it",
 		Long: `Create a user on the servers that lack it. The password comes from --password-file, or else from a prompt
 or stdin. With authorization on, a new user can do nothing until --consume, --send or "sluice acl grant" gives it a rule.
+Both flags also allow sending traces. --consume also allows replying to requests, except with --server.
 
 For an application on another host, --out generates the password, and writes it to a file with the core's addresses and
 CA certificate. Commands take that file with -c. Repeat the command to update the file; the password stays.`,
@@ -44,6 +45,9 @@ CA certificate. Commands take that file with -c. Repeat the command to update th
 		}
 		scope.selection.NameServers = scope.selection.NameServers || *out != ""
 		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
+			if len(*send)+len(*consume) > 0 {
+				settings.Grants = append(settings.Grants, a.ImpliedGrant(user, len(*consume) > 0))
+			}
 			if *out != "" {
 				return createWithCredentials(ctx, scope, a, *out, user, settings)
 			}

@@ -39,8 +39,10 @@ const (
 type arrival struct {
 	ingest.Message // its ID and OrderingKey are for a message whose properties have none
 	properties     map[string]string
-	place          string    // where an operator finds it upstream
-	stored         time.Time // there, by the upstream's clock
+	place          string           // where an operator finds it upstream
+	stored         time.Time        // there, by the upstream's clock
+	replyTo        string           // its local REPLY_TO_CLIENT; "" unless it is a request
+	record         *message.Message // as it was pulled; nil from NATS
 }
 
 // A clock is an upstream's. It goes on by the monotonic clock from one reading, so the
@@ -52,7 +54,7 @@ func (c clock) since(t time.Time) time.Duration { return max(c.said.Add(time.Sin
 // ttl is the shortest time to live that applies to a message, 0 for none. One that cannot be read is none.
 func (l *link) ttl(a *arrival) time.Duration {
 	shortest := l.TTL
-	for _, text := range []string{a.properties[PropertyTTL], a.properties[message.PropertyTTL] + "ms"} {
+	for _, text := range []string{a.properties[PropertyTTL], requestTimeout(a.properties)} {
 		if d, err := timespan.Parse(text); err == nil && d > 0 && (shortest == 0 || d < shortest) {
 			shortest = d
 		}
@@ -167,5 +169,6 @@ func (l *link) local(a *arrival, left time.Duration, upstreamNow time.Time) inge
 			m.Encoded = message.AppendProperty(m.Encoded, name, props[name])
 		}
 	}
+	m.Encoded = message.AppendProperty(m.Encoded, message.PropertyReplyToClient, a.replyTo)
 	return m
 }

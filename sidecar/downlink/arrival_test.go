@@ -83,3 +83,12 @@ func TestEdgesNeverShareADefaultGroup(t *testing.T) {
 		seen[group] = true
 	}
 }
+
+func TestTheTimeoutOfARequestHasItsClientsUnit(t *testing.T) {
+	for key, want := range map[string]string{"0A00000130390000000012ab34cd0001": "30s", "0A000001303918B4AAC212AB34CD0001": "30ms"} {
+		got := requestTimeout(map[string]string{"UNIQ_KEY": key, "CORRELATION_ID": "1b4e28ba-2fa1-41d2-883f-0016d3cca427", "TTL": "30"})
+		if got != want {
+			t.Errorf("%s: %s, want %s", key, got, want)
+		}
+	}
+}

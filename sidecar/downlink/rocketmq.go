@@ -208,7 +208,9 @@ func (p *puller) take(ctx context.Context, result client.CheckedPull, first bool
 		if err := p.readClock(ctx); err != nil {
 			return err
 		}
-		arrivals = p.arrivals(result.Messages)
+		for i := range arrivals {
+			arrivals[i].stored = p.reading.StoredAt(arrivals[i].record)
+		}
 	}
 	if err := p.land(ctx, p.part, arrivals, p.clock); err != nil {
 		return err
@@ -248,6 +250,7 @@ func (p *puller) arrivals(messages []*message.Message) (arrivals []arrival) {
 			Message: ingest.Message{Body: m.Body, Flag: m.Flag, SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp,
 				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: key, Mark: p.markOf(p.part, positionOf(m))},
 			properties: props, stored: p.reading.StoredAt(m), place: fmt.Sprintf("%s %s offset %d", p.From, p.part, m.QueueOffset),
+			replyTo: p.returnAddress(m, props), record: m,
 		})
 	}
 	return arrivals

@@ -54,6 +54,8 @@ type Options struct {
 	OrderingKey func(topic string) string
 	// Screen checks the messages that another sidecar forwards. Nil: the function Screen.
 	Screen broker.Screen
+	// Reply (may be nil) passes a reply to the upstream that its request came from; see Door.Reply.
+	Reply func(ctx context.Context, token string, reply *message.Message) error
 	// Visible selects the records that local consumers get. Nil: all.
 	Visible spool.Filter
 	// Gaps (may be nil) receives the skips of all inputs.

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/eclipse/paho.golang/packets"
 
@@ -81,6 +82,10 @@ func (c *connection) screen(arrivals []arrival) []arrival {
 
 // screenPublish routes a message. retaining is the bytes that the burst adds to the retained messages.
 func (c *connection) screenPublish(a *arrival, retaining *int) {
+	a.isReply = a.err == nil && c.door.o.Reply != nil && strings.HasPrefix(a.Name, replyPrefix)
+	if a.isReply {
+		return
+	}
 	if a.err == nil {
 		a.err = c.door.route(&a.publication, c.session.id)
 	}

@@ -45,6 +45,8 @@ type Options struct {
 	Log mqttstate.Log
 	// Expiry (may be nil) withholds the commands that a feed has queued or retained once their time to live is over.
 	Expiry *expiry.Judge
+	// Reply is ingest.Door.Reply. If it is nil, replies are messages like any other.
+	Reply func(ctx context.Context, c ingest.Client, token string, reply ingest.Message) error
 
 	Ingest  Ingest
 	Topics  Topics // needed for Feeds

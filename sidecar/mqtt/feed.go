@@ -13,13 +13,15 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/replyto"
 )
 
 // A Feed gives subscribers what comes into a local topic by other doors or by the downlink.
 type Feed struct {
 	Topic string
 	// Publish is the MQTT topic, in which {key}, {tag} and {ordering_key} stand for those of the
-	// message. A message may name its own in MQTT_TOPIC, if the routes lead that to Topic.
+	// message, and {reply} for the return address of a request.
+	// A message may name its own in MQTT_TOPIC, if the routes lead that to Topic.
 	Publish string
 }
 
@@ -30,13 +32,13 @@ var placeholders = [...][2]string{
 // Check tells what is wrong with a feed.
 func (f Feed) Check() error {
 	if !validName(f.Publish) || strings.ContainsAny(f.nameFor(nil), "{}") {
-		return fmt.Errorf("%q: want an MQTT topic without + and #, which may have {key}, {tag} and {ordering_key}", f.Publish)
+		return fmt.Errorf("%q: want an MQTT topic without + and #, which may have {key}, {tag}, {ordering_key} and {reply}", f.Publish)
 	}
 	return message.ValidateTopic(f.Topic)
 }
 
 func (f Feed) nameFor(props []byte) string {
-	name := f.Publish
+	name := strings.ReplaceAll(f.Publish, "{reply}", replyto.TokenOf(props))
 	for _, p := range placeholders {
 		value, _ := message.Property(props, p[1])
 		if name = strings.ReplaceAll(name, p[0], string(value)); len(name) > mostName {
@@ -117,6 +119,9 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
 	p := publication{Topic: f.Topic, Payload: body, QoS: 1}
 	p.takeStored(m.Properties)
+	if token := replyto.TokenOf(m.Properties); token != "" && p.Response == "" {
+		p.Response = replyPrefix + token
+	}
 	p.Command = newCommand(d.o.Expiry, d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
 	if routes := d.settings.Load().Routes; !validName(p.Name) || topicOf(routes, p.Name) != f.Topic {
 		if p.Name = f.nameFor(m.Properties); !f.mayUse(routes, p.Name) {

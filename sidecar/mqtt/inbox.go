@@ -23,6 +23,7 @@ type arrival struct {
 	repeated   bool // it is a retransmission at QoS 2 of a message that has been published
 	stored     bool
 	unrouted   bool            // it is for local subscribers only
+	isReply    bool            // it is for the sender of a request only
 	hasReceipt bool            // it is of QoS 2, and its receipt is in the state storing
 	messageID  string          // the unique key that its receipt prescribes, or ""
 	awaits     *upstreamWait   // it is stored, and has not reached its level
@@ -33,7 +34,7 @@ type arrival struct {
 
 // due reports whether the arrival has yet to be stored.
 func (a *arrival) due() bool {
-	return !a.release && !a.repeated && !a.stored && !a.unrouted && a.err == nil
+	return !a.release && !a.repeated && !a.stored && !a.unrouted && !a.isReply && a.err == nil
 }
 
 // blocked reports whether the spool has refused the arrival for now, and its client waits for a response.

@@ -37,6 +37,9 @@ func (p *publisher) store(ctx context.Context, arrivals []arrival) int {
 			p.put(ctx, topic, b)
 			b.reset()
 		}
+		if arrivals[i].isReply {
+			p.reply(ctx, &arrivals[i])
+		}
 		if arrivals[i].blocked() {
 			return i
 		}
@@ -87,6 +90,8 @@ func (p *publisher) account(arrivals []arrival) {
 	for i := range arrivals {
 		a := &arrivals[i]
 		switch {
+		case a.isReply:
+			continue
 		case a.stored || a.repeated || a.release:
 		case a.unrouted:
 			p.door.drops.add(notRouted, &a.publication, p.id)

@@ -5,6 +5,7 @@
 //	POST /v1/topics/{topic}/relay/...                 a request for an HTTP upstream to replay
 //	GET  /v1/topics/{topic}/events                    messages as server-sent events
 //	POST /v1/topics/{topic}/groups/{group}/position   how far a group has consumed them
+//	POST /v1/topics/{topic}/replies/{token}           the reply to a request among them
 //	GET  /healthz  /readyz  /v1/status  /metrics  /console/
 package web
 
@@ -108,6 +109,7 @@ func New(o Options) *Door {
 	d.mux.Handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
 	d.mux.Handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))
 	d.mux.Handle("POST /v1/topics/{topic}/groups/{group}/position", d.aboutTopic(d.postPosition))
+	d.mux.Handle("POST /v1/topics/{topic}/replies/{token}", d.aboutTopic(d.postReply))
 	mount := func(pattern string, guard func(http.Handler) http.HandlerFunc, h http.Handler) {
 		if h != nil {
 			d.mux.Handle(pattern, guard(h))

@@ -19,6 +19,7 @@ type Event struct {
 	Tag         string            `json:"tag,omitempty"`
 	OrderingKey string            `json:"ordering_key,omitempty"`
 	Properties  map[string]string `json:"properties,omitempty"`
+	ReplyTo     string            `json:"reply_to,omitempty"`    // the path for the reply to a request
 	Body        *string           `json:"body,omitempty"`        // if it is UTF-8
 	BodyBase64  []byte            `json:"body_base64,omitempty"` // if not
 	// Compressed says that the body is as its producer packed it: it is broken, or too large unpacked.
@@ -38,6 +39,8 @@ func eventOf(m *message.Message) *Event {
 			e.Tag = string(value)
 		case message.PropertyShardingKey:
 			e.OrderingKey = string(value)
+		case message.PropertyReplyToClient:
+			e.ReplyTo = replyPath(m)
 		case cargo.PropertyMark: // meaningful only to this spool
 		default:
 			if !message.IsSystemProperty(string(name)) {

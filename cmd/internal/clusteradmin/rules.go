@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 const subjectPrefix = "User:"
@@ -77,6 +78,19 @@ type Grant struct {
 	Resources, Actions, Sources []string
 	Deny                        bool
 	Replace                     bool // replace the rules that the resources have, instead of adding to them
+	implied                     bool // a conflicting rule stays, and is no error
+}
+
+// ImpliedGrant returns the rules that an application needs beside those for its topics: to send traces, and for a
+// consumer to reply to requests.
+func (a *Admin) ImpliedGrant(user string, consumes bool) Grant {
+	g := Grant{User: user, Resources: []string{"Topic:" + message.TopicTrace}, Actions: []string{"Pub"}, implied: true}
+	if consumes {
+		for _, cluster := range a.clusters {
+			g.Resources = append(g.Resources, "Topic:"+cluster+message.ReplyTopicSuffix)
+		}
+	}
+	return g
 }
 
 // Grant applies g. A server keeps one rule for each user and resource. It also gets the rules that it already
@@ -96,7 +110,7 @@ func (s server) grant(ctx context.Context, g Grant) (changed bool, err error) {
 		return false, err
 	}
 	entries, changes, err := g.entries(old)
-	if err != nil {
+	if err != nil || len(entries) == 0 {
 		return false, err
 	}
 	acl := protocol.ACLInfo{Subject: subjectPrefix + g.User, Policies: []protocol.PolicyInfo{{PolicyType: customPolicy, Entries: entries}}}
@@ -112,6 +126,9 @@ func (g Grant) entries(old []Rule) (entries []protocol.PolicyEntryInfo, changes 
 		}
 		if i := slices.IndexFunc(old, func(r Rule) bool { return r.Resource == resource && r.Policy == customPolicy }); i >= 0 {
 			compatible := old[i].Decision == e.Decision && slices.Equal(old[i].Sources, e.SourceIPs)
+			if g.implied && !compatible {
+				continue
+			}
 			if !g.Replace {
 				if !compatible {
 					return nil, false, fmt.Errorf("%s %w", resource, ErrRuleConflict)

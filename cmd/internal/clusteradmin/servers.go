@@ -45,6 +45,7 @@ type Admin struct {
 	client    *client.Client
 	selection Selection
 	servers   []server
+	clusters  []string // of the selected masters, sorted; unknown if they were selected by address
 }
 
 // Connect finds the selected servers.
@@ -64,6 +65,7 @@ func Connect(ctx context.Context, c *client.Client, selection Selection) (*Admin
 		addr := b.BrokerAddrs[masterID]
 		if selection.Broker == "" || selection.Broker == b.BrokerName || selection.Broker == addr {
 			a.servers = append(a.servers, server{client: c, name: b.BrokerName, addr: addr})
+			a.clusters = slices.Compact(append(a.clusters, b.Cluster))
 		}
 	}
 	if len(a.servers) == 0 {
