@@ -250,7 +250,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	}
 	answering.admin = admin.New(administration)
 	answering.sender = &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen,
-		drops: newDropReporter(o, b.topics)}
+		drops: newDropReporter(o, b.topics), order: newCommandOrder(b.access, o.Logger)}
 	answering.returns, answering.locks, answering.replier = returns, queueLocks, replier
 	answering.pops, answering.transactions = b.pops, b.transactions
 	answering.settings = &operatorSettings{b.settings}

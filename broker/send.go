@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -31,6 +32,7 @@ type sender struct {
 	broker string // its name, for recall handles
 	screen Screen // may be nil
 	drops  *dropReporter
+	order  *commandOrder
 
 	committer committer
 }
@@ -207,6 +209,9 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 	}
 	if o.repeats = [2]int{repeats, st.repeats.len()}; send != nil {
 		send.NoWait = !wait
+		if topic.WriteQueueNums > 1 && !st.traits.ordered && lookup.IsCommandTopic(m.Topic) {
+			s.order.note(m)
+		}
 		s.noteStaged(&o, req, send, st.batch.Size()-before)
 	}
 	if len(st.burst.owed) == 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -99,6 +100,7 @@ type Producer struct {
 	outcomes     *sendOutcomes
 	registration *producerRegistration
 	checking     chan struct{} // one token for each running call of the Checker
+	orderWarning sync.Once
 }
 
 var errProducerClosed = fmt.Errorf("the producer is %w", ErrClosed)

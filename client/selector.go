@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -63,6 +64,12 @@ func (p *Producer) place(route *Route, m *Message, wish brokerWish) (placement, 
 	}
 	if key, ok := message.Property(m.Properties, message.PropertyShardingKey); ok {
 		return placement{route, queues.OfKey(key), true}, nil
+	}
+	if len(queues) > 1 && lookup.IsCommandTopic(m.Topic) {
+		p.orderWarning.Do(func() {
+			p.c.o.Logger.Warn("commands can arrive out of order, because their topic has several queues; give them the edge's id as the ordering key",
+				"topic", m.Topic, "queues", len(queues))
+		})
 	}
 	return placement{route, p.nextQueue(route, wish), false}, nil
 }

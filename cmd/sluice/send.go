@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -64,7 +65,7 @@ in one property, put the pair in double quotes, and double those inside it: --pr
 			bodies = lines(s.in).until(cmd.Context())
 		}
 		return o.with(cmd, func(ctx context.Context, c *client.Client) error {
-			stored, err := o.send(ctx, c, template, bodies, cmd.OutOrStdout())
+			stored, err := o.send(ctx, c, template, bodies, cmd.OutOrStdout(), cmd.ErrOrStderr())
 			if o.quiet {
 				return errors.Join(err, printOutcome(cmd, *o.asJSON, map[string]int{"stored": stored}, "%d stored", stored))
 			}
@@ -156,7 +157,7 @@ func isPlainName(name string) bool {
 	})
 }
 
-func (o *sending) send(ctx context.Context, c *client.Client, m message.Message, bodies bodySource, out io.Writer) (stored int, err error) {
+func (o *sending) send(ctx context.Context, c *client.Client, m message.Message, bodies bodySource, out, warn io.Writer) (stored int, err error) {
 	producer, err := client.NewProducer(c, client.ProducerOptions{Group: o.group, Timeout: o.timeout})
 	if err != nil {
 		return 0, usageError{err}
@@ -172,6 +173,9 @@ func (o *sending) send(ctx context.Context, c *client.Client, m message.Message,
 		if err != nil {
 			return stored, fmt.Errorf("after %d messages: %w", stored, err)
 		}
+		if stored == 0 {
+			o.warnUnordered(ctx, producer, m.Topic, warn)
+		}
 		stored++
 		o.established = true
 		if result.Status != client.SendOK && unconfirmed == nil {
@@ -181,6 +185,18 @@ func (o *sending) send(ctx context.Context, c *client.Client, m message.Message,
 		if err := o.print(out, r); err != nil {
 			return stored, fmt.Errorf("after %d messages: %w", stored, err)
 		}
+	}
+}
+
+// warnUnordered warns if the messages are commands, and are spread over several queues.
+func (o *sending) warnUnordered(ctx context.Context, p *client.Producer, topic string, warn io.Writer) {
+	if o.orderingKey != "" || !lookup.IsCommandTopic(topic) {
+		return
+	}
+	route, err := p.Route(ctx, topic)
+	if err == nil && len(route.Write) > 1 {
+		_ = printLine(warn, "sluice: warning: these commands can arrive out of order, because topic %s has %d queues; give the edge's id as --ordering-key",
+			topic, len(route.Write))
 	}
 }
 

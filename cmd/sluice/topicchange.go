@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -26,6 +28,7 @@ func newTopicCreate(s streams) *cobra.Command {
 		Use:   "create TOPIC",
 		Short: "Create a topic",
 		Long: `Create a topic on the master brokers, by default with 8 queues and the permission rw.
+The topics commands and commands-* get one queue on one broker by default, which keeps commands in order.
 On a broker that already has the topic, change only the settings that you name, as 'sluice topic update' does.`,
 		Example: "  sluice topic create orders --queues 16\n  sluice topic create jobs --type priority --queues 4\n  sluice topic create orders --broker 10.0.0.21:10911 --perm r",
 	})
@@ -156,7 +159,22 @@ func (c *topicChange) planAll(ctx context.Context, cl *client.Client, brokers *w
 	case err == nil && len(plans) == 0:
 		return nil, fmt.Errorf("topic %s does not exist on these brokers; create it with 'sluice topic create'", topic)
 	}
+	if c.read == 0 && c.write == 0 && lookup.IsCommandTopic(topic) {
+		plans = withOneQueue(plans, err == nil)
+	}
 	return plans, err
+}
+
+// withOneQueue reduces plans so that an existing topic gains no queue, and a new one has a single queue. complete says
+// that all brokers have responded; otherwise one of the others may have the topic.
+func withOneQueue(plans []topicPlan, complete bool) []topicPlan {
+	existing := slices.DeleteFunc(slices.Clone(plans), func(p topicPlan) bool { return p.isNew })
+	if len(existing) > 0 || !complete {
+		return existing
+	}
+	first := plans[0]
+	first.config.ReadQueueNums, first.config.WriteQueueNums = 1, 1
+	return []topicPlan{first}
 }
 
 // current returns the topic's settings. A user who may create topics but not read their settings can still

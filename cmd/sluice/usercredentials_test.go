@@ -51,6 +51,16 @@ func TestCredentialsWorkAtALoneNameServerAndTwoBrokerGroups(t *testing.T) {
 	run(core, "topic create orders").want(t, exitOK, "")
 	run(file, "send orders hello").want(t, exitOK, "SEND_OK")
 	run(file, "consume orders --group billing --from first --count 1").want(t, exitOK, "hello")
+	run(file, "send RMQ_SYS_TRACE_TOPIC trace").want(t, exitOK, "SEND_OK")
+	run(file, "route DefaultCluster_REPLY_TOPIC").want(t, exitOK, "first", "second")
+	for range 2 {
+		r := run(core, "topic create commands")
+		if strings.Count(r.out, "queues") != 1 || !strings.Contains(r.out, ": 1 queues") {
+			t.Errorf("want one queue on one broker: %+v", r)
+		}
+	}
+	run(core, "topic create commands-old --queues 1").want(t, exitOK, "")
+	await(core, "send commands-old open", "out of order")
 	run(file, "send payroll hello").want(t, exitFailure, "[Pub] to send")
 	run(file, "cluster list").want(t, exitFailure, "access denied")
 	o, err := client.LoadCredentials(file)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -100,6 +101,7 @@ type puller struct {
 	started   bool                   // at is set
 	committed int64                  // the last offset that this puller has committed
 	master    string                 // its address at the start of the session; "" if there was none
+	queueKey  string                 // keeps the commands of a topic with one queue together, whatever their ordering keys
 	clock     clock
 	reading   client.BrokerClock // from which clock goes on
 	warned    bool               // that the broker does not tell its time
@@ -155,6 +157,9 @@ func (p *puller) begin(ctx context.Context) error {
 		return err
 	}
 	p.master, _ = route.Master(p.queue.BrokerName)
+	if len(route.Read) == 1 && p.pattern == "" && lookup.IsCommandTopic(p.From) {
+		p.queueKey = p.part
+	}
 	if !p.started {
 		if err := p.subscribe(ctx, route); err != nil {
 			return err
@@ -248,7 +253,7 @@ func (p *puller) arrivals(messages []*message.Message) (arrivals []arrival) {
 		}
 		arrivals = append(arrivals, arrival{
 			Message: ingest.Message{Body: m.Body, Flag: m.Flag, SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp,
-				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: key, Mark: p.markOf(p.part, positionOf(m))},
+				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: key, QueueKey: p.queueKey, Mark: p.markOf(p.part, positionOf(m))},
 			properties: props, stored: p.reading.StoredAt(m), place: fmt.Sprintf("%s %s offset %d", p.From, p.part, m.QueueOffset),
 			replyTo: p.returnAddress(m, props), record: m,
 		})

@@ -81,7 +81,7 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 	if err := d.limit(d.rules.Load(), &c, int64(len(messages)), t.bytes); err != nil {
 		return nil, err
 	}
-	d.chooseQueues(topic, t, origins)
+	d.chooseQueues(topic, t, messages, origins)
 	stored, err := d.store(ctx, topic, c.Addr, t)
 	if err == nil { // inputs that wait for free space try again and again
 		d.count(int64(len(messages)), t.bytes)
@@ -170,7 +170,7 @@ func (d *Door) limit(r *rules, c *Client, messages, bytes int64) error {
 // chooseQueues gives messages of one key one queue, so that they keep their order. The key is the
 // property that the stream names, or else the sharding key. Those without any go together to a
 // queue that the engine chooses. The key of a forwarded message is its origin, so the sender's queue keeps its order.
-func (d *Door) chooseQueues(topic string, t *draft, origins [][]byte) {
+func (d *Door) chooseQueues(topic string, t *draft, given []Message, origins [][]byte) {
 	property := message.PropertyShardingKey
 	if d.o.OrderingKey != nil {
 		property = cmp.Or(d.o.OrderingKey(topic), property)
@@ -182,9 +182,12 @@ func (d *Door) chooseQueues(topic string, t *draft, origins [][]byte) {
 		if !ok {
 			key, ok = message.Property(props, message.PropertyShardingKey)
 		}
-		if origins != nil {
+		switch {
+		case origins != nil:
 			key, ok = origins[i], true
-		} else if !ok && len(t.marks) > 0 && isFetched(props) {
+		case given[i].QueueKey != "":
+			key, ok = []byte(given[i].QueueKey), true
+		case !ok && len(t.marks) > 0 && isFetched(props):
 			key, ok = t.marks[i].Cursor[:], true // it stands for the upstream's queue
 		}
 		if ok {

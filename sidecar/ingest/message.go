@@ -19,6 +19,7 @@ type Message struct {
 	Key         string        // business key (KEYS)
 	Tag         string        // TAGS
 	OrderingKey string        // the sharding key: messages that share it share a queue
+	QueueKey    string        // selects the queue instead of any ordering key; it is not stored
 	Due         time.Time     // when consumers may get it
 	Delay       time.Duration // the same, counted from acceptance; takes precedence over Due
 	// WaitedLevel is the delay level that the message has waited for elsewhere. Consumers see it as DELAY.

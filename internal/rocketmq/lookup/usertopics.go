@@ -24,3 +24,8 @@ func IsUserTopic(topic string, info *protocol.ClusterInfo) bool {
 	return !message.IsSystemTopic(topic) && !strings.HasPrefix(topic, message.RetryPrefix) &&
 		!strings.HasPrefix(topic, message.DeadLetterPrefix)
 }
+
+// IsCommandTopic reports whether a topic has one of the names that a fleet reserves for the commands to its edges.
+func IsCommandTopic(topic string) bool {
+	return topic == "commands" || strings.HasPrefix(topic, "commands-")
+}

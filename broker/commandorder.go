@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// A commandOrder warns when a client spreads the commands for an enrolled edge over queues, as Apache's clients do
+// by default. Their responses have no place for a warning. It is safe for concurrent use.
+type commandOrder struct {
+	access   *access.Control
+	log      *slog.Logger
+	warnings rate.Sometimes
+
+	mu   sync.Mutex
+	last map[commandAddress]int32 // the queue of the last command; at most two entries for each enrolled edge
+}
+
+type commandAddress struct{ topic, edge string }
+
+func newCommandOrder(c *access.Control, log *slog.Logger) *commandOrder {
+	return &commandOrder{access: c, log: log, warnings: rate.Sometimes{Interval: time.Hour}, last: map[commandAddress]int32{}}
+}
+
+// note records a message without an ordering key in a topic of commands.
+func (c *commandOrder) note(m *message.Message) {
+	edge, ownTopic := strings.CutPrefix(m.Topic, enroll.CommandsOf)
+	if !ownTopic {
+		edge, _ = m.Property(message.PropertyTags)
+	}
+	if !c.access.Enrolled(edge) {
+		return
+	}
+	to := commandAddress{m.Topic, edge}
+	c.mu.Lock()
+	last, known := c.last[to]
+	c.last[to] = m.QueueID
+	c.mu.Unlock()
+	if known && last != m.QueueID {
+		c.warnings.Do(func() {
+			c.log.Warn("commands for an edge can arrive out of order, because they are sent to several queues; select the queue by the edge's id",
+				"topic", m.Topic, "edge", edge, "from", m.BornHost)
+		})
+	}
+}
