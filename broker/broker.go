@@ -298,6 +298,8 @@ func (b *Broker) Run(ctx context.Context) error {
 	registered := b.registrar.NextAttempt()
 	group.Go(func() error { b.groupSync.run(ctx, registered); return nil })
 	group.Go(func() error { b.commandTopic.run(ctx); return nil })
+	subscribers := &subscriberSync{core: &b.core, log: b.groupSync.log}
+	group.Go(func() error { subscribers.run(ctx, b.groupSync.tried); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
 	group.Go(func() error { return b.rates.Run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })

@@ -355,6 +355,15 @@ func (t *Table) Query(topic, group string, queue int32) (offset int64, ok bool) 
 	return offset, ok
 }
 
+// Has reports whether group has an offset in any queue of topic.
+func (t *Table) Has(topic, group string) bool {
+	s := t.shard(topic)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	p := s.offsets[key{topic, group}]
+	return p != nil && len(p.queues) > 0
+}
+
 // Queues returns a copy of all that group has committed for topic, by queue.
 func (t *Table) Queues(topic, group string) map[int32]int64 {
 	k := key{topic, group}

@@ -68,7 +68,7 @@ func New(o Options) Handlers {
 		Topics:        &Topics{topics: s.Topics, deleter: deleter, address: o.Address, log: o.Logger, wrapUpdate: o.UpdateTopics, registrar: o.Registrar},
 		Groups:        &Groups{groups: s.Groups, offsets: s.Offsets, stats: s.Stats, deleter: deleter, synced: o.GroupsSynced},
 		Subscriptions: &Subscriptions{store: s, address: o.Address},
-		Lag:           &Lag{broker: o.Broker, store: s, access: o.Access, address: o.Address, now: o.Now},
+		Lag:           &Lag{broker: o.Broker, missed: o.Missed, store: s, access: o.Access, address: o.Address, now: o.Now},
 		Reset: &Reset{
 			broker: o.Broker, topics: s.Topics, groups: s.Groups, clients: s.Clients, offsets: s.Offsets, spool: s.Spool,
 			pops: s.Pops, live: o.Live, log: o.Logger,

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -21,12 +22,16 @@ type Lag struct {
 	broker  string
 	store   *query.Store
 	access  *access.Control
+	missed  *missed.Table
 	address func() string
 	now     func() time.Time
 }
 
 // AllOffsets returns the offsets of all groups (43), for the group commands and for a broker that replicates this one.
-func (l *Lag) AllOffsets(context.Context, *remoting.Conn, *protocol.Command) (*protocol.Command, error) {
+func (l *Lag) AllOffsets(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	if names, selected := req.Fields.Get(FieldTopics); selected {
+		return protocol.NewJSONResponse(nil, l.subscribers(strings.Fields(string(names))))
+	}
 	table, version := l.store.Offsets.Snapshot()
 	unacknowledged := map[string]map[int32]int64{}
 	for key := range table {
@@ -36,6 +41,27 @@ func (l *Lag) AllOffsets(context.Context, *remoting.Conn, *protocol.Command) (*p
 		}
 	}
 	return protocol.NewJSONResponse(nil, protocol.ConsumerOffsetSerializeWrapper{DataVersion: &version, OffsetTable: table, Unacknowledged: unacknowledged})
+}
+
+// FieldTopics limits request 43 to some topics, with spaces between them. The response is then a Subscribers.
+const FieldTopics = "sluiceTopics"
+
+// Subscribers are the groups that have offsets in some topics, by "topic@group". Apache's brokers and earlier releases
+// send the offsets of all topics, and no terms.
+type Subscribers struct {
+	Offsets map[string]map[int32]int64 `json:"offsetTable"`
+	Terms   map[string]missed.Terms    `json:"termsTable"`
+}
+
+func (l *Lag) subscribers(names []string) Subscribers {
+	found := Subscribers{map[string]map[int32]int64{}, map[string]missed.Terms{}}
+	for _, topic := range names {
+		for _, group := range l.store.Offsets.Groups(topic) {
+			found.Offsets[topic+"@"+group] = l.store.Offsets.Queues(topic, group)
+			found.Terms[topic+"@"+group] = l.missed.Subscribe(topic, group).Terms()
+		}
+	}
+	return found
 }
 
 // TopicStats returns the offset range of each queue of a topic, and the topic's send rate (202).

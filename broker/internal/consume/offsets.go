@@ -46,7 +46,7 @@ func offsetResponse(offset int64) (*protocol.Command, error) {
 
 // Committed returns a group's offset in a queue (14). A group without an offset starts at 0 if the queue's first
 // message is in the MemoryWindow. Otherwise a new consumer would skip a message that arrives between this request and
-// its request for the queue's end. After a loss of the offsets, a group starts at the oldest message.
+// its request for the queue's end. In an added queue, and after a loss of the offsets, a group starts at the oldest message.
 func (o *Offsets) Committed(_ context.Context, conn *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumerOffsetRequest) (*protocol.Command, error) {
 	if offset, ok := o.offsets.Query(h.Topic, h.ConsumerGroup, h.QueueID); ok {
 		return offsetResponse(offset)
@@ -65,7 +65,7 @@ func (o *Offsets) Committed(_ context.Context, conn *remoting.Conn, _ *protocol.
 			return offsetResponse(offset)
 		}
 	}
-	if err == nil && o.offsets.Lost() {
+	if err == nil && (o.offsets.Lost() || o.isAdded(queue, h.ConsumerGroup)) {
 		// Duplicates are better than skipped messages.
 		return offsetResponse(queue.Min())
 	}
@@ -73,6 +73,14 @@ func (o *Offsets) Committed(_ context.Context, conn *remoting.Conn, _ *protocol.
 		return offsetResponse(0)
 	}
 	return nil, protocol.Errorf(protocol.QueryNotFound, "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first")
+}
+
+// isAdded reports whether a group has offsets in the topic of q, and has subscribed before the oldest message of q.
+// Offsets alone do not tell, because a new group commits in one queue after the other. A queue of a static topic may
+// continue one at another broker, where the group's offset is.
+func (o *Offsets) isAdded(q *spool.Queue, group string) bool {
+	topic, ok := o.topics.Get(q.Topic())
+	return ok && topic.Mapping == nil && o.offsets.Has(topic.Name, group) && !o.commits.missed.Predates(q, group)
 }
 
 // Commit stores a group's offset in a queue (15). The table saves it later.

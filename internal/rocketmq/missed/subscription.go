@@ -53,7 +53,7 @@ type place struct {
 	closed   <-chan struct{} // closed with the connection of that pull; nil without one
 }
 
-// newRecord begins a subscription. Where the group has no offset, it is not owed the messages that exist already.
+// newRecord begins a subscription. A group without offsets in the topic is not owed the messages that exist already.
 func (t *Table) newRecord(k key) record {
 	r := record{Queues: map[int32]place{}, Since: time.Now().UnixMilli()}
 	retries := strings.HasPrefix(k.topic, message.RetryPrefix)
@@ -64,7 +64,7 @@ func (t *Table) newRecord(k key) record {
 		q := t.o.Spool.LookupQueue([]byte(k.topic), id)
 		switch _, committed := t.o.Offsets.Query(k.topic, k.group, id); {
 		case q == nil || committed:
-		case retries: // all of them are the group's own
+		case retries || t.o.Offsets.Has(k.topic, k.group): // all of them are the group's own, or the queue was added
 			r.Queues[id] = place{Counted: q.Min()}
 		default:
 			r.Queues[id] = place{Counted: q.Min(), Start: q.DispatchedMax()}
@@ -170,7 +170,7 @@ func (s *Subscription) Pulled(conn context.Context, queue int32, offset int64, r
 	p := s.record.Queues[queue]
 	p.pulledTo, p.closed = r.Next, conn.Done()
 	before := p
-	if !committed { // the consumer may keep its offsets elsewhere
+	if !committed && !s.table.o.Offsets.Has(s.key.topic, s.key.group) { // the consumer may keep its offsets elsewhere
 		p.Start = r.Next
 	}
 	if r.Status == spool.NoMatchedMessage {
