@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -52,6 +53,7 @@ type Broker struct {
 	groupSync *groupSync
 
 	commandTopic *commandTopic
+	expected     *expectedEdges
 }
 
 // New opens the tables and the door of an engine on an open spool, which the
@@ -243,6 +245,8 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	answering.consume = consume.New(b.consumeOptions(o))
 	b.groupSync = &groupSync{registrar: b.registrar, routes: b.routes, groups: b.groups, log: o.Logger, tried: make(chan struct{})}
 	b.commandTopic = &commandTopic{access: b.access, registrar: b.registrar, routes: b.routes, topics: b.topics, log: o.Logger}
+	b.expected = &expectedEdges{core: &b.core, joining: map[string]time.Time{}}
+	answering.expected = b.expected
 	administration := b.adminOptions(o)
 	administration.DeleteMessages = b.produce.deleteMessages
 	if len(o.NameServers) > 0 {
@@ -301,6 +305,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	subscribers := &subscriberSync{core: &b.core, log: b.groupSync.log}
 	group.Go(func() error { subscribers.run(ctx, b.groupSync.tried); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
+	group.Go(func() error { b.expected.run(ctx); return nil })
 	group.Go(func() error { return b.rates.Run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })
 	group.Go(func() error { return b.transactions.Run(serving) })

@@ -38,6 +38,7 @@ type parts struct {
 	lander   *lander // nil in a sidecar
 	settings *operatorSettings
 	pinger   pinger
+	expected *expectedEdges
 
 	transactions *transaction.Coordinator
 }
@@ -149,6 +150,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool}.routes())
 		maps.Copy(table, managementHandlers{p.lander.edges, p.access}.routes())
 		maps.Copy(table, p.access.EnrollmentRoutes())
+		table[protocol.EnrollEdge] = p.expected.watchJoins(table[protocol.EnrollEdge])
 		maps.Copy(table, p.access.AdmissionRoutes(p.lander.edges))
 	}
 	refuse(table)

@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
@@ -25,11 +27,12 @@ func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 	if p.master == "" {
 		return errNoMaster
 	}
-	start, known, err := p.client.CommittedOffset(ctx, p.Group, p.queue)
+	inherited, inherits := p.inheritedCheckpoint(p.part)
+	start, known, err := p.groupOffset(ctx, p.FromEnrollment && !inherits)
 	if err != nil {
 		return err
 	}
-	if inherited, ok := p.inheritedCheckpoint(p.part); ok && (!known || start == 0) { // a broker may say 0 for a new group
+	if inherits && (!known || start == 0) { // a broker may say 0 for a new group
 		p.at = inherited
 		return nil
 	}
@@ -51,6 +54,25 @@ func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 		}
 	}
 	return nil
+}
+
+// groupOffset returns the group's offset at the master. Earlier releases ignore fromEnrollment.
+func (p *puller) groupOffset(ctx context.Context, fromEnrollment bool) (offset int64, known bool, err error) {
+	if !fromEnrollment {
+		return p.client.CommittedOffset(ctx, p.Group, p.queue)
+	}
+	h := &protocol.QueryConsumerOffsetRequest{ConsumerGroup: p.Group, Topic: p.From, QueueID: p.queue.QueueID}
+	req := protocol.NewRequest(protocol.QueryConsumerOffset, h, nil)
+	req.AddField(enroll.FieldFromEnrollment, "true")
+	resp, err := p.client.CallOK(ctx, p.master, req)
+	if errcode.Is(err, protocol.QueryNotFound) {
+		return 0, false, nil
+	}
+	var found protocol.OffsetResponse
+	if err == nil {
+		err = resp.DecodeHeader(&found)
+	}
+	return found.Offset, err == nil, err
 }
 
 // redirect follows a response that rejects the position, and reports the gap if there is one.

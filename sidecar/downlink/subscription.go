@@ -26,6 +26,9 @@ type Subscription struct {
 	Stream string // NATS: the stream that has the subject
 	Group  string // the consumer group or durable consumer, this sidecar's alone; default sluice-<edge>-<name>
 
+	// FromEnrollment starts a new group at the first join of the edge's id instead of the oldest message.
+	FromEnrollment bool
+
 	To  string        // the local topic; default From
 	TTL time.Duration // from when the upstream stored a message; 0: only what messages say themselves
 

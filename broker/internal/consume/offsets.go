@@ -3,12 +3,14 @@ package consume
 import (
 	"context"
 	"strconv"
+	"strings"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -47,19 +49,23 @@ func offsetResponse(offset int64) (*protocol.Command, error) {
 // Committed returns a group's offset in a queue (14). A group without an offset starts at 0 if the queue's first
 // message is in the MemoryWindow. Otherwise a new consumer would skip a message that arrives between this request and
 // its request for the queue's end. In an added queue, and after a loss of the offsets, a group starts at the oldest message.
-func (o *Offsets) Committed(_ context.Context, conn *remoting.Conn, _ *protocol.Command, h *protocol.QueryConsumerOffsetRequest) (*protocol.Command, error) {
+func (o *Offsets) Committed(_ context.Context, conn *remoting.Conn, req *protocol.Command, h *protocol.QueryConsumerOffsetRequest) (*protocol.Command, error) {
 	if offset, ok := o.offsets.Query(h.Topic, h.ConsumerGroup, h.QueueID); ok {
 		return offsetResponse(offset)
 	}
-	var inherited int64 // an edge with a new id must not run the commands that its host has run
+	inherited := int64(-1) // an edge with a new id must not run the commands that its host has run
 	for _, group := range access.FormerGroups(conn, h.ConsumerGroup) {
-		offset, _ := o.offsets.Query(h.Topic, group, h.QueueID)
-		inherited = max(inherited, offset)
+		if offset, ok := o.offsets.Query(h.Topic, group, h.QueueID); ok {
+			inherited = max(inherited, offset)
+		}
 	}
-	if inherited > 0 {
+	if inherited >= 0 {
 		return offsetResponse(inherited)
 	}
 	queue, err := o.queue(h.Topic, h.QueueID)
+	if _, asked := req.Fields.Get(enroll.FieldFromEnrollment); asked && err == nil && access.EdgeOf(conn) != nil {
+		return o.enrollmentStart(queue, access.EdgeOf(conn).Edge)
+	}
 	if o.retainedFrom != nil && err == nil {
 		if offset, retained := o.retainedFrom(h.ConsumerGroup, queue); retained {
 			return offsetResponse(offset)
@@ -73,6 +79,14 @@ func (o *Offsets) Committed(_ context.Context, conn *remoting.Conn, _ *protocol.
 		return offsetResponse(0)
 	}
 	return nil, protocol.Errorf(protocol.QueryNotFound, "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first")
+}
+
+func (o *Offsets) enrollmentStart(q *spool.Queue, edge string) (*protocol.Command, error) {
+	offset, ok := o.commits.missed.EnrollmentStart(q, edge)
+	if !ok {
+		return nil, protocol.Errorf(protocol.ServiceNotAvailable, "cannot tell where edge %s starts: this broker is a slave, or has too many subscriptions", edge)
+	}
+	return offsetResponse(offset)
 }
 
 // isAdded reports whether a group has offsets in the topic of q, and has subscribed before the oldest message of q.
@@ -100,8 +114,9 @@ func (o *Offsets) Commit(_ context.Context, conn *remoting.Conn, req *protocol.C
 	if err := o.commits.store(conn, req, epoch, h.ConsumerGroup, queue, h.CommitOffset); err != nil {
 		return nil, err
 	}
-	if !known {
+	if !known || access.EdgeOf(conn) != nil || strings.HasPrefix(h.Topic, enroll.CommandTopic) {
 		// Losing a later commit repeats messages. Losing the first lets the group start again at the end, and skip some.
+		// An edge that loses its store has only its commits to keep it from running commands again.
 		o.offsets.SaveSoon()
 	}
 	remark := ""

@@ -132,6 +132,8 @@ func downlinkSettings(c *configs.Config) downlink.Settings {
 		all[name] = downlink.Subscription{
 			Upstream: d.Upstream, From: d.From, To: d.To, Tags: d.Tags, Group: d.Group, TTL: time.Duration(d.TTL),
 			Stream: cmp.Or(d.Stream, c.Sidecar.Upstreams[d.Upstream].Stream),
+			// Only the downlink of sidecar.commands has a topic that nobody has written.
+			FromEnrollment: c.Sidecar.Commands && c.Origin("sidecar.downlinks."+name+".from").Source == configs.FromDefault,
 		}
 	}
 	return all

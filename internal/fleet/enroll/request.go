@@ -46,3 +46,6 @@ type Outdated struct {
 	Count int      `json:"count"`
 	Edges []string `json:"edges"` // the first few
 }
+
+// FieldFromEnrollment in an edge's query of a group's offset asks for the start at its id's first join, if there is none.
+const FieldFromEnrollment = "sluiceFromEnrollment"

@@ -60,7 +60,7 @@ func (t *Table) Adopt(topic, group string, terms Terms) error {
 	}
 	t.o.Offsets.SaveSoon()
 	if terms.Tags != unknownTags {
-		t.Subscribe(topic, group).Declare(false, "", terms.Tags)
+		t.Subscribe(topic, group).Reading(nil, []byte(terms.Tags))
 	}
 	return nil
 }

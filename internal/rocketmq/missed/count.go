@@ -54,6 +54,7 @@ type miss struct {
 func (t *Table) count(subs []*Subscription, queue int32, before int64, awaitCommit bool) {
 	t.counting.Lock()
 	defer t.counting.Unlock()
+	t.reviseExpected(subs, queue, before)
 	var misses, filtered []*miss
 	for _, s := range subs {
 		if m := s.unread(queue, before); m != nil {

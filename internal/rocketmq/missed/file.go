@@ -44,7 +44,7 @@ func (t *Table) load() error {
 		topic, group, _ := strings.Cut(name, "@")
 		switch k := (key{topic, group}); {
 		case r == nil:
-		case t.tracks(k):
+		case t.tracks(k), r.Expected != "" && t.queueCount(topic) > 0:
 			r.Queues = t.withinQueues(k, r.Queues)
 			t.addLocked(k, *r).publishLocked()
 		default:

@@ -38,6 +38,8 @@ type record struct {
 	Inexact   bool            `json:"inexact,omitempty"` // Missed is an upper bound
 	Away      bool            `json:"away,omitempty"`    // the group has not read since it last missed a message
 	Since     int64           `json:"since,omitempty"`   // when it began, in ms since 1970
+
+	Expected string `json:"expected,omitempty"` // the edge whose downlink has yet to read; see Table.Expect
 }
 
 // A place has what is known of a group in one queue, apart from its committed offset. The zero value suits a
@@ -125,8 +127,8 @@ func (s *Subscription) Reading(kind, expression []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.setFilterLocked(kind, expression)
-	if s.record.Away {
-		s.record.Away = false
+	if s.record.Away || s.record.Expected != "" {
+		s.record.Away, s.record.Expected = false, ""
 		s.changedLocked()
 		s.table.saver.Soon()
 	}

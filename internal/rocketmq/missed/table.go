@@ -39,8 +39,11 @@ const (
 	sweepPause       = 5 * time.Second
 )
 
-// Addressing is the part of access.Control that keeps one edge's commands from the others.
+// Addressing is the part of access.Control that knows which commands are for which edge.
 type Addressing interface {
+	MayReceive(edge, topic string) bool
+	FirstJoin(edge string) int64
+	HasRun(edge string) bool
 	Addresses(topic string) (tags []string)
 	AddressOf(topic, group string) (tag string)
 }
