@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/internal/admin"
+	"github.com/sluicemq/sluice/broker/internal/commands"
 	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
@@ -54,6 +55,7 @@ type Broker struct {
 
 	commandTopic *commandTopic
 	expected     *expectedEdges
+	commands     *commands.Service
 }
 
 // New opens the tables and the door of an engine on an open spool, which the
@@ -147,6 +149,9 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 		FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Access: b.access.Fleet(), Missed: b.missed.ByGroup,
 		Peers: b.routes.OtherMasters, Logger: o.Logger,
 	})
+	b.commands = &commands.Service{
+		Broker: o.Name, Spool: sp, Topics: b.topics, Missed: b.missed, Edges: b.edges, Access: b.access, Logger: o.Logger,
+	}
 	b.clients = b.newClients(o)
 	b.filters, err = filter.OpenTable(o.FS, path("consumerFilter.json"), filter.TableOptions{
 		SQL: !o.TagsOnly, Subscriptions: b.clients.Subscriptions, Logger: o.Logger, Now: o.Now,
@@ -181,7 +186,7 @@ func (b *Broker) openDelays(o *Options, sp *spool.Spool) (err error) {
 		Sidecar: sidecar, Marks: delayMarks{b},
 	})
 	if sidecar {
-		b.visible = &visibleFilter{delays: b.delays, withholds: o.Withholds}
+		b.visible = &visibleFilter{delays: b.delays, withholds: o.Withholds, observer: o.Observer}
 	}
 	return err
 }
@@ -234,7 +239,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	}
 	queueLocks := &queueLocks{locks: lockTable, groups: b.groups, topics: b.topics}
 	returns := &returns{topics: b.topics, groups: b.groups, locks: b.locks, spool: sp, live: &b.live,
-		access: b.access, release: b.produce.releaseForResponse, stats: b.stats}
+		access: b.access, release: b.produce.releaseForResponse, stats: b.stats, returned: b.returned}
 	replier := &replier{admission: &b.produce.admission, reach: b.ClientConn, host: func() netip.AddrPort { return b.address }, log: o.Logger,
 		relay: o.RelayReply, edges: edgeReplies{admission: &b.produce.admission, spool: sp, stored: returns.stored, topic: o.Cluster + message.ReplyTopicSuffix}}
 	if o.StoreReplies {
@@ -256,7 +261,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	answering.sender = &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen,
 		drops: newDropReporter(o, b.topics), order: newCommandOrder(b.access, o.Logger)}
 	answering.returns, answering.locks, answering.replier = returns, queueLocks, replier
-	answering.pops, answering.transactions = b.pops, b.transactions
+	answering.pops, answering.transactions, answering.commands = b.pops, b.transactions, b.commands
 	answering.settings = &operatorSettings{b.settings}
 	answering.info.delays, answering.info.transactions = b.delays, b.transactions.Stats
 	if b.barrier = new(func() error); o.Replication != nil {
@@ -304,6 +309,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { b.commandTopic.run(ctx); return nil })
 	subscribers := &subscriberSync{core: &b.core, log: b.groupSync.log}
 	group.Go(func() error { subscribers.run(ctx, b.groupSync.tried); return nil })
+	group.Go(func() error { b.commands.Run(ctx, b.registrar.NextAttempt); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
 	group.Go(func() error { b.expected.run(ctx); return nil })
 	group.Go(func() error { return b.rates.Run(keeping) })

@@ -144,7 +144,7 @@ func (c *core) consumeOptions(o *Options) consume.Options {
 	options := consume.Options{
 		Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Filters: c.expressions, Access: c.access,
 		Stats: c.stats, Counters: &c.counters.set, Live: &c.live, Routes: c.routes, Missed: c.missed, Watcher: c.routeWatcher,
-		Visible: c.visibleOnly, SlaveReads: o.SlaveReads, MaxLongPolls: o.maxHeldPulls, Logger: o.Logger, Now: o.Now,
+		Visible: c.visibleTo, SlaveReads: o.SlaveReads, MaxLongPolls: o.maxHeldPulls, Logger: o.Logger, Now: o.Now,
 	}
 	if gate, ok := o.Gate.(retainingGate); ok {
 		options.RetainedFrom = gate.RetainedFrom

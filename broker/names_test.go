@@ -245,7 +245,7 @@ func TestEveryNamedRequestIsCovered(t *testing.T) {
 		protocol.ReportEdge, protocol.ListEdges, protocol.ForgetEdge, protocol.AnnounceEdge, // see edges_test.go
 		protocol.ExchangeEnrollments, protocol.AdmitEdge,
 		protocol.EnrollEdge, protocol.RevokeEdge, protocol.UpdateEdges, protocol.ListOutdatedEdges, // names stand in one file
-		protocol.InspectEdge, protocol.ManageEdge, protocol.ListRollouts, protocol.StartRollout, // likewise
+		protocol.InspectEdge, protocol.ManageEdge, protocol.ListRollouts, protocol.StartRollout, protocol.ListCommands, // likewise
 	}
 	covered := map[protocol.RequestCode]bool{}
 	for code := range new(access.Control).Routes() { // names of users stand in one file

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -50,6 +51,8 @@ type Options struct {
 	UpstreamDelays func(topic string) bool
 	// Withholds (may be nil) reports whether a consumer must skip a record that it wants. It needs UpstreamDelays.
 	Withholds func(v message.View) bool
+	// Observer (may be nil) hears what consumer groups get and return. It needs UpstreamDelays.
+	Observer outcome.Observer
 	// RelayReply (may be nil) is offered each reply. If it reports that the requester is at another server, its error
 	// is the outcome.
 	RelayReply func(ctx context.Context, reply *message.Message) (remote bool, err error)

@@ -21,7 +21,7 @@ func (b *Broker) openPops(o *Options, sp *spool.Spool) error {
 		Dir: dir, FS: o.FS, Broker: o.Name, Cluster: o.Cluster, Topics: b.topics, Groups: b.groups, Offsets: b.offsets, Spool: sp,
 		Release:  func(ctx context.Context, messages []message.Message) error { return b.produce.release(ctx, messages) },
 		Readable: b.live.Readable, Filter: b.filters.For, AtHand: window.HasQueueStart, Popped: b.popped, Logger: o.Logger, Now: o.Now,
-		MaxWaiting: o.maxHeldPulls, Visible: b.Visible, Access: b.access, Missed: b.missed, Drained: b.routes.Drained,
+		MaxWaiting: o.maxHeldPulls, VisibleTo: b.visibleTo, Returned: b.returned, Access: b.access, Missed: b.missed, Drained: b.routes.Drained,
 	})
 	b.modes, modesErr = assignment.Open(o.FS, o.tablePath(modesFile), b.modeOptions(o))
 	return errors.Join(err, modesErr)

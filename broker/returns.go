@@ -35,6 +35,8 @@ type returns struct {
 	// release stores messages durably, or none of them, and lets them wait.
 	release func(context.Context, []message.Message) error
 	stats   *stats.Table
+	// returned is outcome.Observer.Returned.
+	returned func(group, topic string, properties []byte)
 }
 
 // sendBack answers 36. When it says yes, the copy is durable; the consumer then passes the
@@ -48,6 +50,9 @@ func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protoc
 		return nil, protocol.Errorf(protocol.NoPermission, "the broker sending message is forbidden")
 	}
 	if group.RetryQueueNums <= 0 { // the group wants no message twice
+		if failed, err := r.stored(h.Offset); err == nil {
+			r.returned(group.Name, message.DeadLetterTopic(group.Name), failed.Properties)
+		}
 		return handler.Success(), nil
 	}
 	topic, err := r.topics.Ensure(retryTopic(group.Name, group.RetryQueueNums, h.UnitMode))
@@ -71,8 +76,10 @@ func (r *returns) sendBack(ctx context.Context, conn *remoting.Conn, req *protoc
 		Message: &failed, Group: group.Name, Policy: group.GroupRetryPolicy, Most: mostRetries(group, req.Version, h.MaxReconsumeTimes),
 		Level: h.DelayLevel, DelayMillis: h.DelayMillis.Value,
 	}
+	next := f.Copy()
+	r.returned(group.Name, next.Topic, failed.Properties)
 	// The answer is definite also for who asks while the broker stops.
-	if err := r.release(context.WithoutCancel(ctx), []message.Message{f.Copy()}); err != nil {
+	if err := r.release(context.WithoutCancel(ctx), []message.Message{next}); err != nil {
 		return nil, storeError(err)
 	}
 	from, again := failed.Property(message.PropertyRetryTopic)
@@ -159,6 +166,7 @@ func (r *returns) resent(m *message.Message, h *protocol.SendMessageRequest, ver
 	if err != nil {
 		return nil, err
 	}
+	defer func(properties []byte) { r.returned(group.Name, m.Topic, properties) }(h.Properties)
 	// Clients before 4.6.1 copy the marks of a transaction, which has ended.
 	m.SysFlag &^= message.TransactionMask
 	if m.ReconsumeTimes <= mostRetries(group, version, h.MaxReconsumeTimes) && !r.locks.Held(group.Name) {

@@ -6,6 +6,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/assignment"
 	"github.com/sluicemq/sluice/broker/internal/admin"
+	"github.com/sluicemq/sluice/broker/internal/commands"
 	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/transaction"
@@ -35,6 +36,7 @@ type parts struct {
 	access   *access.Control
 	info     *informant
 	delays   *delays // nil where an upstream delays messages
+	commands *commands.Service
 	lander   *lander // nil in a sidecar
 	settings *operatorSettings
 	pinger   pinger
@@ -144,7 +146,8 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 	if p.delays != nil {                // 45, 60, 61, 370
 		maps.Copy(table, p.delays.routes())
 	}
-	if p.lander != nil { // 7301 to 7306, 7309 to 7319
+	if p.lander != nil { // 7301 to 7306, 7309 to 7320
+		table[protocol.ListCommands] = remoting.Route{Handler: p.commands.Serve, Limit: maxEdgeCalls}
 		announced.edges = p.lander.edges
 		maps.Copy(table, p.lander.routes())
 		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool}.routes())

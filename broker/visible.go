@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/sluicemq/sluice/broker/delay"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -24,6 +25,7 @@ func (c *core) visibleOnly(f spool.Filter) spool.Filter {
 type visibleFilter struct {
 	delays    *delay.Scheduler
 	withholds func(message.View) bool // may be nil
+	observer  outcome.Observer        // may be nil
 	wanted    spool.Filter            // may be nil
 }
 

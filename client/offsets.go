@@ -50,6 +50,13 @@ func (c *Client) CommitOffset(ctx context.Context, group string, mq protocol.Mes
 	return err
 }
 
+// CommitWithBody is CommitOffset for a downlink, whose request has a report as its body. It returns the response.
+func (c *Client) CommitWithBody(ctx context.Context, group string, mq protocol.MessageQueue, offset int64, body []byte) (*protocol.Command, error) {
+	req := c.commitRequest(group, mq, offset)
+	req.Body = body
+	return c.callMaster(ctx, mq, req)
+}
+
 func (c *Client) commitRequest(group string, mq Queue, offset int64) *protocol.Command {
 	return protocol.NewRequest(protocol.UpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequest{
 		ConsumerGroup: c.ns.wrap(group), Topic: c.ns.wrap(mq.Topic), QueueID: mq.QueueID, CommitOffset: offset,

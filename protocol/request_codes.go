@@ -176,6 +176,7 @@ const (
 	ManageEdge                           RequestCode = 7317
 	ListRollouts                         RequestCode = 7318
 	StartRollout                         RequestCode = 7319
+	ListCommands                         RequestCode = 7320
 	PopMessage                           RequestCode = 200050
 	AckMessage                           RequestCode = 200051
 	PeekMessage                          RequestCode = 200052
@@ -351,6 +352,7 @@ var requestNames = map[RequestCode]string{
 	ManageEdge:                           "SLUICE_MANAGE_EDGE",
 	ListRollouts:                         "SLUICE_LIST_ROLLOUTS",
 	StartRollout:                         "SLUICE_START_ROLLOUT",
+	ListCommands:                         "SLUICE_LIST_COMMANDS",
 	PopMessage:                           "POP_MESSAGE",
 	AckMessage:                           "ACK_MESSAGE",
 	PeekMessage:                          "PEEK_MESSAGE",

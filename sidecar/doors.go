@@ -111,7 +111,9 @@ func (s *Sidecar) openHTTP(o Options) {
 	if len(s.listeners.http) == 0 {
 		return
 	}
-	s.http = web.New(httpOptions(&o, s.ingest, s.monitor, s.listeners.http))
+	options := httpOptions(&o, s.ingest, s.monitor, s.listeners.http)
+	options.Served = s.commands.Served
+	s.http = web.New(options)
 }
 
 func httpOptions(o *Options, path *ingest.Path, m *status.Monitor, listeners []net.Listener) web.Options {

@@ -8,12 +8,14 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/tracking"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -27,11 +29,27 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 	}
 	s.downlinks, err = downlink.New(downlink.Options{
 		Settings: o.settings().downlinks(s.edge.ID()), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
-		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints, Expiry: s.expiry,
+		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints, Expiry: s.expiry, Commands: s.commands,
 		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door("downlink").Position(cursor) },
 		Put: func(ctx context.Context, topic string, messages []ingest.Message) error {
 			_, err := s.ingest.Door("downlink").Put(ctx, ingest.Client{Trusted: true}, topic, messages)
 			return err
+		},
+	})
+	return err
+}
+
+// openCommands opens the tracker, which asks the engine only after New has opened all parts.
+func (s *Sidecar) openCommands(o Options) (err error) {
+	s.commands, err = tracking.Open(tracking.Options{
+		File: state.NewFileWithDir(o.FS, filepath.Join(o.Dir, tracking.Path), o.Logger), Spool: s.spool, Expiry: s.expiry, Logger: o.Logger,
+		Crashed: s.spool.Crashed() || o.Replication != nil,
+		Groups:  func(q *spool.Queue) map[string]outcome.Position { return s.engine.GroupPositions(q) },
+		Queues: func(topic string) int32 {
+			if t, ok := s.engine.Topics().Get(topic); ok {
+				return max(t.ReadQueueNums, t.WriteQueueNums)
+			}
+			return 0
 		},
 	})
 	return err
@@ -48,7 +66,11 @@ func (s *Sidecar) newExpiry() *expiry.Judge {
 
 // withholds is broker.Options.Withholds.
 func (s *Sidecar) withholds(v message.View) bool {
-	return s.expiry.Withholds(s.expiry.WithStream(expiry.Of(v.Topic(), v.PhysicalOffset(), v.Properties())))
+	expired := s.expiry.Withholds(s.expiry.WithStream(expiry.Of(v.Topic(), v.PhysicalOffset(), v.Properties())))
+	if expired {
+		s.commands.Withheld(tracking.StampOf(v.Properties()), v.PhysicalOffset())
+	}
+	return expired
 }
 
 // downlinks completes the subscriptions with the edge's id, and with the sender and the back-off of their upstreams.

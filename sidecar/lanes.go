@@ -30,13 +30,14 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 			r := s.monitor.Snapshot()
 			return r.Health, r.Remaining()
 		},
-		Expiry:      s.streams,
-		Barrier:     s.topics.barrier,
-		Independent: s.topics.counts.keys.IsOriginQueue,
-		Ledger:      s.edge.Ledger,
-		Commands:    s.expiry,
-		CopyAt:      s.edge.CopyAt,
-		Logger:      o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
+		Expiry:        s.streams,
+		Barrier:       s.topics.barrier,
+		Independent:   s.topics.counts.keys.IsOriginQueue,
+		Ledger:        s.edge.Ledger,
+		Commands:      s.expiry,
+		TakesCommands: func(upstream string) bool { return s.downlinks.TakesCommands(upstream) },
+		CopyAt:        s.edge.CopyAt,
+		Logger:        o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
 	}, sp)
 	return err
 }

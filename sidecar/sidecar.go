@@ -25,6 +25,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/tracking"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -113,6 +114,7 @@ type Sidecar struct {
 
 	checkpoints *checkpoints.Store // of the downlinks
 	expiry      *expiry.Judge
+	commands    *tracking.Tracker
 
 	unregister func() // removes the parts from Options.Health
 
@@ -160,6 +162,9 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		return nil, err
 	}
 	s.expiry = s.newExpiry()
+	if err := s.openCommands(o); err != nil {
+		return nil, err
+	}
 	if err := s.openLetters(o, sp); err != nil {
 		return nil, err
 	}
@@ -183,7 +188,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Screen: s.screen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, OriginQueue: s.topics.originQueue, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
 		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels, Replication: o.Replication.ofEngine(),
-		Withholds: s.withholds, RelayReply: s.relayReply,
+		Withholds: s.withholds, Observer: s.commands, RelayReply: s.relayReply,
 	}, sp)
 	if err != nil {
 		return nil, fmt.Errorf("open the RocketMQ input: %w", err)
@@ -243,7 +248,9 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	group.Go(func() error { return s.monitor.Run(ctx) })
 	group.Go(func() error { return s.devices.run(ctx) })
 	group.Go(func() error { return s.topics.run(ctx) })
+	group.Go(func() error { s.commands.Run(ctx); return nil })
 	err := group.Wait()
+	s.commands.Close()
 	if err := s.streams.SaveSkipped(context.WithoutCancel(ctx)); err != nil { // inputs can skip data while they stop
 		s.log.Warn("cannot save the gap records of data that inputs skipped", "err", err)
 	}

@@ -29,7 +29,7 @@ var rows = []struct {
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "internal/rocketmq/missed", "internal/fleet", "internal/delivery/lanerule", "internal/delivery/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "cmd/internal/resources", "internal/bench", "settings", "internal/cluster/replica/...", "internal/cluster/election", "internal/cluster/controller/...", "internal/storage/mqttstate", "internal/rocketmq/query", "internal/net/httpguard", "internal/fleet/gateway", "internal/rocketmq/grpcapi/...", "internal/observe/brokerstats", "internal/observe/storestatus"}},
 	{"commit point", []string{"internal/storage/commit"}},
-	{"engines", []string{"internal/net/link", "internal/net/listen", "internal/delivery/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/rocketmq/handler", "internal/fleet/identity", "internal/fleet/enroll", "internal/storage/state"}},
+	{"engines", []string{"internal/fleet/outcome", "internal/net/link", "internal/net/listen", "internal/delivery/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/rocketmq/handler", "internal/fleet/identity", "internal/fleet/enroll", "internal/storage/state"}},
 	{"words", []string{"internal/observe/version", "internal/storage/apachestore", "protocol/...", "sockets/...", "internal/delivery/httpapi", "internal/delivery/template", "internal/props/origin", "internal/props/mqttprops", "internal/props/httpprops", "internal/net/wsstream", "internal/text/textfile", "internal/text/shell", "internal/text/hint", "internal/text/keynames", "internal/text/javahash", "internal/text/javaprops", "internal/cluster/deletion", "internal/rocketmq/errcode", "internal/rocketmq/popext", "internal/rocketmq/lookup", "internal/rocketmq/duetime", "internal/rocketmq/queueepoch", "internal/rocketmq/timeshift", "internal/text/timespan", "internal/sched/longlock", "internal/sched/wake", "internal/sched/clock", "internal/sched/membudget", "internal/net/fdlimit", "internal/net/prelogin", "internal/net/rawsocket", "internal/observe/metrics/...", "internal/observe/health", "internal/delivery/undelivered", "internal/text/units"}},
 }
 
@@ -110,16 +110,17 @@ var neighbours = map[string][]string{
 	// The sidecar composes its parts; all doors lead to ingest.
 	"sidecar":                         {"sidecar/...", "internal/observe/console/source"},
 	"internal/observe/console/source": {"sidecar/deadletters", "sidecar/status", "sidecar/streams"},
-	"sidecar/ingest":                  {"sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/streams"},
+	"sidecar/ingest":                  {"sidecar/internal/tracking", "sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/streams"},
+	"sidecar/internal/tracking":       {"sidecar/internal/expiry"},
 	"sidecar/lanes":                   {"sidecar/internal/expiry", "sidecar/internal/timestamps", "sidecar/deadletters", "sidecar/streams"},
 	"sidecar/simulate":                {"sidecar/lanes", "sidecar/status", "sidecar/streams"},
 	"sidecar/status":                  {"sidecar/deadletters", "sidecar/downlink", "sidecar/ingest", "sidecar/lanes", "sidecar/streams"},
 	"sidecar/web":                     {"sidecar/internal/replyto", "sidecar/ingest"},
-	"sidecar/mqtt":                    {"sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/ingest"},
+	"sidecar/mqtt":                    {"sidecar/internal/tracking", "sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/ingest"},
 	"sidecar/syslog":                  {"sidecar/ingest"},
 	"sidecar/internal/keyorder":       {"sidecar/streams"},
 	"sidecar/tail":                    {"sidecar/ingest"},
-	"sidecar/downlink":                {"sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/ingest", "sidecar/internal/checkpoints", "sidecar/streams"},
+	"sidecar/downlink":                {"sidecar/internal/tracking", "sidecar/internal/replyto", "sidecar/internal/expiry", "sidecar/ingest", "sidecar/internal/checkpoints", "sidecar/streams"},
 
 	"sidecar/internal/checkpoints": {"sidecar/ingest"},
 
@@ -145,6 +146,7 @@ var neighbours = map[string][]string{
 
 	// The internal packages of a broker use its tables, and none imports the broker.
 	"broker/internal/counters": {"internal/observe/brokerstats"},
+	"broker/internal/commands": {"broker/access", "broker/topics", "internal/fleet", "internal/rocketmq/missed", "internal/rocketmq/query"},
 	"broker/internal/routing":  {"broker/topics", "internal/fleet"},
 	"broker/internal/consume":  {"broker/access", "broker/clients", "broker/filter", "broker/groups", "broker/internal/counters", "broker/internal/live", "broker/internal/routing", "broker/offsets", "broker/stats", "broker/topics", "internal/rocketmq/missed"},
 	"broker/internal/admin":    {"broker/access", "broker/assignment", "broker/clients", "broker/groups", "broker/internal/consume", "broker/internal/live", "broker/internal/routing", "broker/offsets", "broker/pop", "broker/stats", "broker/topics", "internal/rocketmq/missed", "internal/rocketmq/query"},

@@ -2,8 +2,10 @@ package access
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -63,5 +65,37 @@ func (a fleetAccess) Describe(edges []fleet.Edge, missed map[string]int64) {
 		if e := byID[a.groupOwnerAmong(known, dotted, group, "")]; e != nil {
 			e.MissedCommands += messages
 		}
+	}
+}
+
+// HasEnrollments reports whether any edge has joined.
+func (c *Control) HasEnrollments() bool {
+	for range c.FirstJoins() {
+		return true
+	}
+	return false
+}
+
+// FirstJoins returns the enrolled edges, with the time at which each id first joined.
+func (c *Control) FirstJoins() iter.Seq2[string, time.Time] {
+	return func(yield func(string, time.Time) bool) {
+		byJoin := func(a, b enrollment) int { return cmp.Compare(a.Joined, b.Joined) }
+		for edge, row := range c.edges.Load().View().All() {
+			if len(row.hosts()) > 0 && !yield(edge, time.UnixMilli(slices.MinFunc(row.Hosts, byJoin).Joined)) {
+				return
+			}
+		}
+	}
+}
+
+// GroupOwners returns a function that tells which of some edges has a group as the default of a downlink, or "".
+func (c *Control) GroupOwners(edges iter.Seq[string]) func(group string) string {
+	known, dotted := map[string]bool{}, dottedIDs{}
+	for edge := range edges {
+		known[edge] = true
+		dotted.add(edge)
+	}
+	return func(group string) string {
+		return c.groupOwnerAmong(func(edge string) bool { return known[edge] }, dotted, group, "")
 	}
 }

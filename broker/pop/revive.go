@@ -81,6 +81,9 @@ func (b *revival) flush(ctx context.Context) {
 	}
 	for i := range b.messages {
 		b.announce(&b.messages[i], b.groups[i])
+		if b.Returned != nil {
+			b.Returned(b.groups[i], b.messages[i].Topic, b.messages[i].Properties)
+		}
 	}
 	err := b.Release(ctx, b.messages)
 	if err == nil {

@@ -44,6 +44,10 @@ type Options struct {
 	Filter func(topic string, kind, expression []byte) (spool.Filter, error)
 	// Visible (may be nil) narrows a filter, or nil, to the records that consumers may get.
 	Visible func(spool.Filter) spool.Filter
+	// VisibleTo (may be nil) does the same for a group that reads a topic.
+	VisibleTo func(group, topic string, f spool.Filter) spool.Filter
+	// Returned (may be nil) is told of each unacknowledged message, before its copy is stored in a topic.
+	Returned func(group, topic string, properties []byte)
 	// Access (may be nil) decides which messages each consumer gets.
 	Access *access.Control
 	// Missed (may be nil) is told what each group subscribes to.

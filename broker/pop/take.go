@@ -272,6 +272,9 @@ func (t *taker) read(k *taken, queue *spool.Queue, offset int64, limit spool.Lim
 	if t.Visible != nil {
 		filter = t.Visible(filter)
 	}
+	if t.VisibleTo != nil {
+		filter = t.VisibleTo(k.group, queue.Topic(), filter)
+	}
 	filter = t.want.permit.Filter(k.topic, filter, nil)
 	for range maxScans {
 		r := t.Spool.Read(queue, offset, limit, filter, &k.records)

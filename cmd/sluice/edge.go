@@ -25,7 +25,7 @@ var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers, 
 func newEdge(s streams) *cobra.Command {
 	cmd := group("edge", "Add, list, configure and remove the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
 	cmd.AddCommand(newEdgeList(s), newEdgeForget(s), newEdgeToken(s), newEdgeAdmit(s), newEdgeUpdate(s), newEdgeRevoke(s))
-	cmd.AddCommand(newEdgeStatus(s), newEdgeLogs(s), newEdgeApply(s), newEdgeRollouts(s), newEdgeRollback(s))
+	cmd.AddCommand(newEdgeStatus(s), newEdgeLogs(s), newEdgeApply(s), newEdgeRollouts(s), newEdgeRollback(s), newEdgeSend(s), newEdgeCommands(s))
 	cmd.Long = cmd.Short + `.
 
 Each command that names an edge also accepts it as --edge ID. With that flag, status, dlq, gaps, upstream, reconcile and

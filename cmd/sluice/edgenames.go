@@ -31,6 +31,6 @@ func addEdgeArgumentFlags(cmd *cobra.Command) {
 		cmd.Flag(name).Hidden = true
 	}
 	check, run := cmd.Args, cmd.RunE
-	cmd.Args = func(cmd *cobra.Command, args []string) error { return check(cmd, slices.Concat(args, ids)) }
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return run(cmd, slices.Concat(args, ids)) }
+	cmd.Args = func(cmd *cobra.Command, args []string) error { return check(cmd, slices.Concat(ids, args)) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return run(cmd, slices.Concat(ids, args)) }
 }

@@ -100,7 +100,18 @@ type Figures struct {
 
 	// ClockAhead is the size of its problem clock-wrong, negative if its clock is behind. It is 0 if unknown.
 	ClockAhead time.Duration `json:"clock_ahead_ns,omitempty"`
+
+	Commands CommandUse `json:"commands,omitempty"`
 }
+
+// A CommandUse says whether an edge has a downlink for the topic commands. It is empty for an older release.
+type CommandUse string
+
+// The values of a CommandUse.
+const (
+	TakesCommands   CommandUse = "on"
+	TakesNoCommands CommandUse = "off"
+)
 
 // SetProblems sets Status, Problem and OtherProblems. It sorts the list.
 func (f *Figures) SetProblems(problems health.List) {

@@ -37,6 +37,9 @@ var forwardingStates = []string{"unknown", "online", "throttled", "blocked", "of
 // statuses is indexed by the code on the wire. New ones go at the end.
 var statuses = []string{"", "ok", "degraded", "standby", "refusing", "stuck"}
 
+// commandUses is indexed by the code on the wire.
+var commandUses = []CommandUse{"", TakesCommands, TakesNoCommands}
+
 // modes is indexed by the code on the wire.
 var modes = []Mode{"", Off, Read, Manage}
 
@@ -74,7 +77,11 @@ func (r *Report) Append(b []byte) []byte {
 		others = others[:max(strings.LastIndexByte(others[:maxCodeBytes+1], ' '), 0)]
 	}
 	b = append(append(b, byte(len(others))), others...)
-	return r.appendClock(r.appendRemote(b))
+	b = r.appendClock(r.appendRemote(b))
+	if code := slices.Index(commandUses, r.Commands); code > 0 {
+		b = append(b, byte(code))
+	}
+	return b
 }
 
 // appendRemote takes one byte unless the edge has had an overlay.
@@ -141,6 +148,9 @@ func ParseReport(body []byte) (Report, error) {
 	}
 	r.Remote, r.Config = d.remote()
 	r.ClockAhead = d.clockAhead(&r.Figures)
+	if len(d.rest) > 0 && int(d.rest[0]) < len(commandUses) {
+		r.Commands = commandUses[d.byte()]
+	}
 	codes := r.Problem + strings.ReplaceAll(r.OtherProblems, " ", "")
 	if d.err == nil && (max(len(r.Problem), len(r.OtherProblems)) > maxCodeBytes || strings.ContainsFunc(codes, unprintable)) {
 		d.err = fmt.Errorf("a problem's code is at most %d printable ASCII characters", maxCodeBytes)

@@ -263,6 +263,7 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.RevokeEdge:        from(Operators, cluster(Update)),
 	protocol.InspectEdge:       from(Operators, cluster(Get)),
 	protocol.ManageEdge:        from(Operators, cluster(Update)),
+	protocol.ListCommands:      from(Clients, topic("topic", Pub|seen)),
 	protocol.ListRollouts:      from(Operators, cluster(Get)),
 	protocol.StartRollout:      from(Operators, cluster(Update)),
 	protocol.ListOutdatedEdges: from(Operators, cluster(Get|List)),

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/text/timespan"
@@ -106,6 +107,8 @@ func (l *link) store(ctx context.Context, part string, arrivals []arrival, now c
 			return l.store(ctx, part, arrivals[half:], now)
 		} else if illegal {
 			l.refused.Add(1)
+			l.skipped(&arrivals[0], outcome.Refused)
+			l.o.Commands.Flush()
 			l.log.Error("a message from the upstream cannot be stored and is skipped", "message", arrivals[0].place, "err", err)
 			return nil
 		}
@@ -137,13 +140,16 @@ func (l *link) sift(arrivals []arrival, now clock) (kept []arrival, messages []i
 		switch {
 		case a.properties[upstream.PropertyEdge] == l.o.Edge, slices.Contains(strings.Split(a.properties[PropertyVia], ","), l.o.Edge):
 			l.looped.Add(1)
+			l.skipped(&a, outcome.Missed)
 		case ttl > 0 && age >= ttl:
 			l.expired.Add(1)
+			l.skipped(&a, outcome.Expired)
 			l.log.Debug("the time to live of a message is over", "message", a.place, "age", age, "ttl", ttl)
 		default:
 			kept, messages = append(kept, a), append(messages, l.local(&a, ttl-age, a.stored.Add(age)))
 		}
 	}
+	l.o.Commands.Flush() // before a later message moves the position past those that were skipped
 	return kept, messages
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
+	"github.com/sluicemq/sluice/sidecar/internal/tracking"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -106,6 +107,10 @@ type puller struct {
 	reading   client.BrokerClock // from which clock goes on
 	warned    bool               // that the broker does not tell its time
 	proxied   bool               // a long pull has failed although its connection works
+
+	source   *tracking.Source // nil unless the queue has commands
+	reporter *reporter        // likewise; of the session
+	stamped  int64            // the offset after the last command
 }
 
 func (p *puller) run(ctx context.Context) {
@@ -121,6 +126,7 @@ func (p *puller) session(ctx context.Context) error {
 	if err := p.begin(ctx); err != nil {
 		return err
 	}
+	defer p.startReports(ctx)()
 	// The first pull is answered at once, and with little, in case that the last one was too much for the link.
 	request := client.PullRequest{Queue: p.queue, Group: p.Group, Subscription: p.Tags, Max: 1}
 	for connected := time.Now(); ctx.Err() == nil; {
@@ -202,10 +208,12 @@ func (p *puller) take(ctx context.Context, result client.CheckedPull, first bool
 	if first && !result.Checked && !result.Reset {
 		asked := p.at
 		if err := p.verify(ctx, result.PullResult); err != nil || p.at != asked {
+			p.moved(asked.Next)
 			return err
 		}
 	}
 	if result.Status == client.PullOffsetIllegal {
+		defer p.moved(p.at.Next)
 		return p.redirect(ctx, result)
 	}
 	arrivals := p.arrivals(result.Messages)
@@ -217,9 +225,11 @@ func (p *puller) take(ctx context.Context, result client.CheckedPull, first bool
 			arrivals[i].stored = p.reading.StoredAt(arrivals[i].record)
 		}
 	}
+	stamped := p.stamp(arrivals)
 	if err := p.land(ctx, p.part, arrivals, p.clock); err != nil {
 		return err
 	}
+	p.stamped = stamped
 	if result.Next >= p.at.Next { // a slave of Apache's that is behind names its own end
 		p.at.Next, p.at.Epoch = result.Next, result.Epoch
 	}
@@ -234,7 +244,7 @@ func (p *puller) commit(ctx context.Context, first bool) error {
 	}
 	ctx, cancel := lingering(ctx)
 	defer cancel()
-	if err := p.client.CommitOffset(ctx, p.Group, p.queue, p.at.Next); err != nil {
+	if err := p.commitOffset(ctx); err != nil {
 		return err
 	}
 	p.committed = p.at.Next

@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/tracking"
 )
 
 // Settings are the subscriptions, by name.
@@ -39,6 +40,8 @@ type Options struct {
 	Checkpoints *checkpoints.Store
 	// Expiry (may be nil) lets the time to live of a message go on after it is stored.
 	Expiry *expiry.Judge
+	// Commands (may be nil) follows the messages from the topic commands, whose states go to the upstream.
+	Commands *tracking.Tracker
 
 	Dir        string // may hold the position files of an older release, which are only read
 	MaxMessage int    // bytes to which a body may decompress; default 4 MiB

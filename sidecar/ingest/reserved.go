@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/tracking"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -46,7 +47,7 @@ func setterOf[T string | []byte](name T) setter {
 		return byProducer
 	case cargo.PropertyEdge, propertyVia, propertyNotice, propertyOrigin, duetime.PropertyLevel:
 		return byPeer
-	case propertyFrom, expiry.PropertyFetched, propertyLocal, cargo.PropertyMark:
+	case propertyFrom, expiry.PropertyFetched, tracking.Property, propertyLocal, cargo.PropertyMark:
 		return byThisSidecar
 	}
 	return byNobody

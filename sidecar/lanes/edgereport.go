@@ -108,6 +108,12 @@ func (s *Set) figures(to string) fleet.Figures {
 		problems = slices.DeleteFunc(problems, func(p health.Problem) bool { return p.Kind == reportRejected && p.Subject == to })
 		f.SetProblems(problems)
 	}
+	if s.o.TakesCommands != nil {
+		f.Commands = fleet.TakesNoCommands
+		if s.o.TakesCommands(to) {
+			f.Commands = fleet.TakesCommands
+		}
+	}
 	if s.o.Dropped != nil {
 		f.SetLost(s.o.Dropped())
 	}

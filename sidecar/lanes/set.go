@@ -62,6 +62,8 @@ type Options struct {
 	CopyAt func(logOffset int64) uint64
 	// Commands (may be nil) leaves out the commands whose own time to live is over. They count as filtered.
 	Commands *expiry.Judge
+	// TakesCommands (may be nil) reports whether a downlink fetches an upstream's commands.
+	TakesCommands func(upstream string) bool
 	// GaveUp is streams.Table.GaveUp. Without it, a message that was given up just before a crash can look lost.
 	GaveUp func(upstream string, m *message.Message) bool
 	// Expiry holds back messages that may have expired, and brings back those that a wrong clock has expired.

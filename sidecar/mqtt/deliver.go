@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 )
 
 const writeSize = 32 << 10 // bytes that are collected for one write; larger payloads are not copied
@@ -69,7 +71,7 @@ func (c *connection) writeBatch(out *output) error {
 		switch {
 		case !c.accepts(len(buf) - start + len(d.Payload)): // MQTT says to go on as if it had been sent
 			buf = buf[:start]
-			c.session.outbox.complete(d.id)
+			c.session.outbox.complete(d.id, outcome.Missed)
 			c.door.drops.add(notDelivered, d.publication, c.session.id)
 		case len(buf)+len(d.Payload) <= writeSize:
 			buf = append(buf, d.Payload...)
@@ -81,5 +83,11 @@ func (c *connection) writeBatch(out *output) error {
 		}
 	}
 	out.packets = buf
-	return c.write(buf)
+	err := c.write(buf)
+	for i := range out.batch {
+		if d := &out.batch[i]; d.qos == 0 && err == nil { // no acknowledgement will come
+			d.Command.end(outcome.Consumed)
+		}
+	}
+	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/tracking"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -45,6 +46,8 @@ type Options struct {
 	Log mqttstate.Log
 	// Expiry (may be nil) withholds the commands that a feed has queued or retained once their time to live is over.
 	Expiry *expiry.Judge
+	// Commands (may be nil) is told what subscribers do with those commands.
+	Commands *tracking.Tracker
 	// Reply is ingest.Door.Reply. If it is nil, replies are messages like any other.
 	Reply func(ctx context.Context, c ingest.Client, token string, reply ingest.Message) error
 
@@ -135,7 +138,7 @@ func New(o Options) (*Door, error) {
 	if d.retained, err = loadRetained(o.FS, o.Dir, o.MaxRetained, o.Logger); err != nil {
 		return nil, err
 	}
-	d.retained.restoreCommands(o.Expiry)
+	d.retained.restoreCommands(&d.o)
 	if d.store, d.restored, err = mqttstate.Open(mqttstate.Options{Dir: o.Dir, FS: o.FS, Log: o.Log, Logger: o.Logger}); err != nil {
 		return nil, err
 	}
@@ -144,6 +147,7 @@ func New(o Options) (*Door, error) {
 			return nil, fmt.Errorf("feed: %w", err)
 		}
 		d.feedFrom = append(d.feedFrom, d.feedStart(f, d.restored.Feeds))
+		o.Commands.Fed(f.Topic, nil) // until it runs, by when the sessions are restored
 		d.saveFeed(f, d.feedFrom[i])
 	}
 	if d.listener, err = o.Sockets.Listen(o.Listen); err != nil {

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -29,6 +30,9 @@ type drops struct {
 
 // add records one message. client is its publisher, or for notDelivered its subscriber.
 func (d *drops) add(cause dropCause, p *publication, client string) {
+	if cause == notDelivered {
+		p.Command.end(outcome.Missed)
+	}
 	d.report(cause, ingest.Skip{Topic: p.Topic, Source: client, Messages: 1, Bytes: int64(len(p.Payload))})
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/replyto"
+	"github.com/sluicemq/sluice/sidecar/internal/tracking"
 )
 
 // A Feed gives subscribers what comes into a local topic by other doors or by the downlink.
@@ -95,6 +96,7 @@ func (d *Door) saveFeed(f Feed, at ingest.Position) {
 // follow runs a feed until ctx ends. Its position is saved together with what it has queued for
 // persistent sessions, so after a crash they get each message once.
 func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
+	d.o.Commands.Fed(f.Topic, at)
 	for {
 		err := d.o.Topics.Follow(ctx, f.Topic, slices.Clone(at), func(batch []message.Message) error {
 			for i := range batch {
@@ -102,6 +104,7 @@ func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
 				d.feed(f, &batch[i], at)
 			}
 			d.saveFeed(f, at)
+			d.o.Commands.Fed(f.Topic, at)
 			return nil
 		})
 		if !wake.Sleep(ctx, 5*time.Second) {
@@ -122,7 +125,7 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 	if token := replyto.TokenOf(m.Properties); token != "" && p.Response == "" {
 		p.Response = replyPrefix + token
 	}
-	p.Command = newCommand(d.o.Expiry, d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
+	p.Command = newCommand(&d.o, tracking.StampOf(m.Properties), d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
 	if routes := d.settings.Load().Routes; !validName(p.Name) || topicOf(routes, p.Name) != f.Topic {
 		if p.Name = f.nameFor(m.Properties); !f.mayUse(routes, p.Name) {
 			p.Name = ""

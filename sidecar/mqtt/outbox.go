@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -78,6 +79,7 @@ func (o *outbox) push(d delivery) (saved, full bool) {
 		d.savedID = o.saved.Enqueue(d.savedForm())
 	}
 	o.chargeLocked(size)
+	d.Command.queued(1)
 	o.waiting = append(o.waiting, d)
 	o.startLocked()
 	return d.savedID != 0, false
@@ -105,6 +107,7 @@ func (o *outbox) restore(d delivery) {
 	if d.shared != nil {
 		o.fromGroups++
 	}
+	d.Command.queued(1)
 	if o.chargeLocked(int64(d.size())); d.id == 0 {
 		o.waiting = append(o.waiting, d)
 	} else {
@@ -124,7 +127,11 @@ func (o *outbox) discardLocked(d *delivery) {
 	}
 	if d.lent() {
 		d.shared.discard()
-	} else if o.chargeLocked(-int64(d.size())); d.savedID != 0 {
+		return
+	}
+	d.Command.queued(-1)
+	o.chargeLocked(-int64(d.size()))
+	if d.savedID != 0 {
 		o.saved.Done(d.savedID)
 	}
 }
@@ -220,7 +227,7 @@ func (o *outbox) release(id uint16) bool {
 }
 
 // complete removes a delivery that is in flight, and returns its message, or nil if there is none.
-func (o *outbox) complete(id uint16) *publication {
+func (o *outbox) complete(id uint16, state outcome.State) *publication {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	i := o.indexLocked(id)
@@ -228,6 +235,7 @@ func (o *outbox) complete(id uint16) *publication {
 		return nil
 	}
 	p := o.inFlight[i].publication
+	p.Command.end(state)
 	o.discardLocked(&o.inFlight[i])
 	if o.inFlight = slices.Delete(o.inFlight, i, i+1); len(o.inFlight) == 0 {
 		o.inFlight = nil

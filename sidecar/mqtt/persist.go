@@ -118,7 +118,7 @@ func (d *Door) restoreDeliveries(r *mqttstate.RestoredSession, publications map[
 	for _, v := range r.Deliveries {
 		if publications[v.Message] == nil {
 			publications[v.Message] = restorePublication(v.Message)
-			publications[v.Message].restoreCommand(d.o.Expiry)
+			publications[v.Message].restoreCommand(&d.o)
 		}
 		p := publications[v.Message]
 		if v.Message != nil && !validName(p.Name) { // older releases accepted more

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
 
@@ -138,7 +139,12 @@ func (c *connection) handleAck(kind byte, body []byte) error {
 	case kind == packets.PUBREL:
 		return c.inbox.add(c.reading, 0, func(membudget.Lease) (arrival, error) { return arrival{id: id, release: true}, nil })
 	case kind != packets.PUBREC || failed:
-		if p := c.session.outbox.complete(id); p != nil && failed && kind != packets.PUBCOMP {
+		state := outcome.Consumed
+		if failed {
+			state = outcome.Refused
+		}
+		p := c.session.outbox.complete(id, state)
+		if p != nil && failed && kind != packets.PUBCOMP {
 			c.door.drops.add(notDelivered, p, c.session.id) // MQTT forbids offering it to another member
 		}
 		c.door.groups.serve(c.session)

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 )
 
@@ -170,7 +171,13 @@ func (d *Door) end(s *session) {
 		if m.shared != nil { // of QoS 2 and sent, so that no other member may get it
 			d.drops.add(notDelivered, m.publication, s.id)
 		}
-		return m.shared != nil
+		switch {
+		case m.id != 0: // the client may have it
+			m.Command.end(outcome.Untraced)
+		case !m.Command.expired():
+			m.Command.end(outcome.Missed)
+		}
+		return m.shared != nil || m.Command != nil
 	})
 	if s.will != nil {
 		d.publishWill(s)

@@ -115,7 +115,8 @@ func (t *groups) endIfEmptyLocked(g *group) {
 }
 
 func (t *groups) drop(m *sharedMessage) {
-	if m.discard(); !m.expired() {
+	defer m.discard()
+	if !m.expired() {
 		t.door.drops.add(notDelivered, m.publication, m.group.filter)
 	}
 }
@@ -159,6 +160,7 @@ func (g *group) makeSpaceLocked(size int64) bool {
 
 func (g *group) appendLocked(p *publication) *sharedMessage {
 	g.lastSeq++
+	p.Command.queued(1)
 	m := &sharedMessage{publication: p, group: g, seq: g.lastSeq}
 	g.charge(int64(p.size()))
 	g.queues[p.Topic] = append(g.queues[p.Topic], m)
@@ -276,6 +278,7 @@ func (m *sharedMessage) save() {
 
 // discard accounts for a message that the caller removes.
 func (m *sharedMessage) discard() {
+	m.Command.queued(-1)
 	if m.group.charge(-int64(m.size())); m.savedID != 0 {
 		m.group.saved.Load().Done(m.savedID)
 	}

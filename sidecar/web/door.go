@@ -77,6 +77,9 @@ type Options struct {
 
 	Health, Ready, Status, Metrics http.Handler // nil: not served
 	Logger                         *slog.Logger
+
+	// Served (may be nil) is told of each event that was written to a reader, whose group may be "".
+	Served func(group, topic string, properties []byte)
 }
 
 // A Door serves HTTP.

@@ -178,8 +178,14 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 			return err
 		}
 	}
-	if err := f.flush(""); err != nil || !f.autoCommit {
+	if err := f.flush(""); err != nil {
 		return err
+	}
+	for i := 0; f.o.Served != nil && i < len(batch); i++ {
+		f.o.Served(f.group, f.topic, batch[i].Properties)
+	}
+	if !f.autoCommit {
+		return nil
 	}
 	return f.o.Path.Commit(f.topic, f.group, f.at)
 }

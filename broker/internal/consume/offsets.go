@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -110,6 +111,7 @@ func (o *Offsets) Commit(_ context.Context, conn *remoting.Conn, req *protocol.C
 	if err != nil {
 		return nil, err
 	}
+	reported := o.keepReport(h, req.Body) // first, so that no command seems to be passed without one
 	_, known := o.offsets.Query(h.Topic, h.ConsumerGroup, h.QueueID)
 	if err := o.commits.store(conn, req, epoch, h.ConsumerGroup, queue, h.CommitOffset); err != nil {
 		return nil, err
@@ -123,7 +125,25 @@ func (o *Offsets) Commit(_ context.Context, conn *remoting.Conn, req *protocol.C
 	if o.offsets.ResetWaits(h.Topic, h.ConsumerGroup, h.QueueID) {
 		remark = "Offset has been previously reset"
 	}
-	return protocol.NewResponse(protocol.Success, remark, nil, nil), nil
+	resp := protocol.NewResponse(protocol.Success, remark, nil, nil)
+	if reported {
+		resp.AddField(outcome.FieldAccepted, "1")
+	}
+	return resp, nil
+}
+
+// keepReport stores the body of a commit, if that is an edge's report on its commands.
+func (o *Offsets) keepReport(h *protocol.UpdateConsumerOffsetRequest, body []byte) bool {
+	if len(body) == 0 || h.Topic != enroll.CommandTopic {
+		return false
+	}
+	report, err := outcome.ParseReport(body)
+	s := o.commits.missed.Subscribe(h.Topic, h.ConsumerGroup)
+	if err != nil || s == nil {
+		return false
+	}
+	s.Reported(h.QueueID, report)
+	return true
 }
 
 // Search returns a queue's offset at a store time (29).

@@ -39,7 +39,7 @@ type Puller struct {
 	clients      *clients.Table
 	offsets      *offsets.Table
 	filters      *filter.Filters
-	visible      func(spool.Filter) spool.Filter
+	visible      func(group, topic string, f spool.Filter) spool.Filter
 	spool        *spool.Spool
 	counters     *counters.Set
 	stats        *stats.Table
@@ -219,7 +219,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 	if p.filter, err = s.filterOf(h, group, topic); err != nil {
 		return p, err
 	}
-	p.filter = s.visible(p.filter)
+	p.filter = s.visible(group.Name, topic.Name, p.filter)
 	if s.groups.ReadForbidden(group.Name, topic.Name) {
 		return p, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] is forbidden for topic[%s]", group.Name, topic.Name)
 	}

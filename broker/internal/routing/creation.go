@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -94,4 +95,13 @@ func (r *Routes) Exists(ctx context.Context, topic string) (bool, error) {
 func (r *Routes) IsFirstMaster(ctx context.Context) bool {
 	route, err := r.Fetch(ctx, r.registrar.header.ClusterName)
 	return err == nil && !slices.ContainsFunc(route.Brokers, func(b *routelookup.Broker) bool { return b.Address != "" && b.Name < r.Broker() })
+}
+
+// FirstBroker returns the first by name of a topic's brokers, even if it is away.
+func (r *Routes) FirstBroker(ctx context.Context, topic string) (first string, err error) {
+	brokers, err := r.brokersOf(ctx, topic)
+	for _, b := range brokers {
+		first = min(cmp.Or(first, b.Name), b.Name)
+	}
+	return first, err
 }

@@ -1,0 +1,146 @@
+package commands
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/rocketmq/missed"
+	"github.com/sluicemq/sluice/internal/rocketmq/query"
+	"github.com/sluicemq/sluice/internal/text/timespan"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
+)
+
+const (
+	maxSearched  = 100_000 // of the topic's last messages
+	searchStep   = 2000
+	maxBodyBytes = 256
+)
+
+// notes explain the states that an edge reports.
+var notes = map[outcome.State]string{
+	outcome.Unknown:  "the edge has passed it, and does not know what became of it",
+	outcome.Untraced: "it has expired or was deleted at the edge, which cannot tell whether it was consumed before",
+	outcome.Expired:  "its time to live ended before all consumers had it",
+	outcome.Refused:  "the edge cannot store it, or a consumer has rejected it",
+	outcome.Missed:   "it was deleted, dropped or skipped before all consumers had it",
+}
+
+// recent returns an edge's last commands.
+func (s *Service) recent(r *receiver, limit int, withBodies bool) (all []outcome.Command, err error) {
+	queues := s.queues()
+	for _, q := range queues {
+		first, enough := max(q.Min(), q.Max()-int64(maxSearched/len(queues))), len(all)+limit
+		for to := q.Max(); to > first && len(all) < enough && err == nil; to -= searchStep {
+			var found []outcome.Command
+			found, err = s.read(r, q, max(to-searchStep, first), to, withBodies)
+			all = append(found, all...)
+		}
+		if len(queues) > 1 {
+			slices.SortStableFunc(all, func(a, b outcome.Command) int { return a.Sent.Compare(b.Sent) })
+		}
+		all = all[max(len(all)-limit, 0):]
+	}
+	return all, err
+}
+
+// lookUp returns the command with a tag at a place, or none. It has no ID if the core has deleted it.
+func (s *Service) lookUp(r *receiver, tag string, at outcome.Place) ([]outcome.Command, error) {
+	q := s.Spool.LookupQueue([]byte(topic), at.Queue)
+	if q == nil {
+		return nil, nil
+	}
+	found, err := s.read(r, q, at.Offset, at.Offset+1, false)
+	if at.Offset >= q.Min() {
+		return found, err
+	}
+	c := outcome.Command{Place: at, To: tag}
+	s.setState(&c, r, q, outcome.Missed)
+	return []outcome.Command{c}, nil
+}
+
+// read returns an edge's commands in [from, to).
+func (s *Service) read(r *receiver, q *spool.Queue, from, to int64, withBodies bool) (found []outcome.Command, err error) {
+	now := s.Spool.Clock().Read()
+	shifts := s.Spool.Shifts(now.Wall)
+	err = query.EachRecord(s.Spool, q, from, to, nil, func(v *message.View) {
+		tag := property(v, message.PropertyTags)
+		if tag != r.id && tag != outcome.All && (s.Access.Enrolled(tag) || !r.accepts(tag)) {
+			return
+		}
+		c := outcome.Command{
+			ID: property(v, message.PropertyUniqueKey), To: tag, Place: outcome.Place{Broker: s.Broker, Queue: q.ID(), Offset: v.QueueOffset()},
+			Sent: time.UnixMilli(v.StoreTimestamp() + shifts.At(v.PhysicalOffset())).UTC(),
+		}
+		unfetched := outcome.Waiting
+		if hasExpired(v, now.Time.Sub(c.Sent)) {
+			unfetched = outcome.Expired
+		}
+		s.setState(&c, r, q, unfetched)
+		if withBodies && v.SysFlag()&message.Compressed == 0 {
+			c.Body = strings.ToValidUTF8(string(v.Body()[:min(len(v.Body()), maxBodyBytes)]), "?")
+		}
+		if !precedes(&c, r) {
+			found = append(found, c)
+		}
+	})
+	return found, err
+}
+
+// precedes reports whether a command is from before the edge joined, and so was never meant for it.
+func precedes(c *outcome.Command, r *receiver) bool {
+	return c.Sent.Before(r.joined) && !slices.ContainsFunc(r.downlinks, func(d missed.Reader) bool {
+		report, reports := d.Outcomes[c.Queue]
+		return !reports || c.Offset >= report.Start || report.Ranges.At(c.Offset) != outcome.Unknown
+	})
+}
+
+func property(v *message.View, name string) string {
+	value, _ := message.Property(v.Properties(), name)
+	return string(value)
+}
+
+// hasExpired applies the times to live that a downlink finds in a message.
+func hasExpired(v *message.View, age time.Duration) bool {
+	return slices.ContainsFunc([]string{property(v, outcome.PropertyTTL), property(v, message.PropertyTTL) + "ms"}, func(text string) bool {
+		ttl, err := timespan.Parse(text)
+		return err == nil && ttl > 0 && age >= ttl
+	})
+}
+
+// setState gives a command its state and note. unfetched applies if the edge has yet to fetch it.
+func (s *Service) setState(c *outcome.Command, r *receiver, q *spool.Queue, unfetched outcome.State) {
+	var d missed.Reader
+	if len(r.downlinks) > 0 {
+		d = r.downlinks[max(slices.IndexFunc(r.downlinks, func(d missed.Reader) bool { return accepts(d, c.To) }), 0)]
+	}
+	report := d.Outcomes[c.Queue]
+	switch {
+	case c.Offset < report.Next && !s.isCurrent(report, q):
+		c.Note = "the core has lost messages since the edge's last report"
+	case c.Offset < report.Next && report.Ranges.At(c.Offset) == outcome.Unknown && c.Offset < report.Start:
+		c.Note = notes[outcome.Unknown]
+	case c.Offset < max(report.Next, d.PulledTo[c.Queue]) && !accepts(d, c.To):
+		c.State, c.Note = outcome.Missed, "the edge's downlink does not take its tag"
+	case c.Offset < report.Next:
+		c.State = report.Ranges.At(c.Offset)
+		c.Note = notes[c.State]
+	case c.Offset < d.Committed[c.Queue]:
+		c.Note = "the edge has passed it without a report, as older releases do, so it is stored unless it has expired or was refused"
+	case c.Offset < d.PulledTo[c.Queue] && unfetched != outcome.Waiting:
+		c.Note = "it was on its way to the edge, which has not confirmed it"
+	default:
+		c.State, c.Note = unfetched, notes[unfetched]
+	}
+}
+
+// isCurrent reports whether a report is of this history of the queue. After a loss, its offsets mean later messages.
+func (s *Service) isCurrent(report outcome.Report, q *spool.Queue) bool {
+	current := report.Next <= q.Max()
+	err := query.EachRecord(s.Spool, q, report.Next-1, report.Next, nil, func(v *message.View) {
+		current = report.Stored == 0 || v.StoreTimestamp() == report.Stored
+	})
+	return current && err == nil
+}

@@ -1,0 +1,56 @@
+package missed
+
+import (
+	"context"
+	"maps"
+	"reflect"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
+)
+
+// Reported keeps an edge's report on its commands in a queue.
+func (s *Subscription) Reported(queue int32, r outcome.Report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reportedAt = time.Now()
+	earlier, known := s.record.Outcomes[queue]
+	r = r.After(earlier)
+	if known && reflect.DeepEqual(r, earlier) {
+		return
+	}
+	all := map[int32]outcome.Report{}
+	maps.Copy(all, s.record.Outcomes)
+	all[queue], s.record.Outcomes = r, all
+	s.changedLocked()
+	s.table.saver.Changed()
+}
+
+// A Reader is a copy of what is known of a group in a topic.
+type Reader struct {
+	Group      string
+	Tags       string // "a || b" or "*"; empty if unknown
+	Missed     int64
+	Outcomes   map[int32]outcome.Report // by queue
+	ReportedAt time.Time                // zero if this process has had no report
+	Committed  map[int32]int64          // by queue; not newer than Outcomes
+	PulledTo   map[int32]int64          // by queue: the end of what this process has sent
+}
+
+// Readers returns the groups that subscribe to a topic.
+func (t *Table) Readers(topic string) (all []Reader) {
+	for _, s := range t.subscribers(topic) {
+		committed := t.o.Offsets.Queues(topic, s.key.group)
+		s.mu.Lock()
+		r := Reader{s.key.group, s.record.Tags, s.record.Missed, s.record.Outcomes, s.reportedAt, committed, map[int32]int64{}}
+		for id, p := range s.record.Queues {
+			r.PulledTo[id] = p.pulledTo
+		}
+		s.mu.Unlock()
+		all = append(all, r)
+	}
+	return all
+}
+
+// Sync waits until the reports so far would survive a crash or a fail-over.
+func (t *Table) Sync(ctx context.Context) error { return t.saver.Sync(ctx) }

@@ -1,0 +1,159 @@
+package tracking
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/rocketmq/query"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/spool"
+)
+
+const (
+	// window is how many of a local queue's last messages are followed. Earlier commands keep their state.
+	window = 1024
+	// expiryMargin lets a reader that was just in time be heard of.
+	expiryMargin = 100 * time.Millisecond
+)
+
+// A command is a stamped record of a local queue.
+type command struct {
+	span
+	queue             int32
+	offset, logOffset int64
+	expired           bool
+}
+
+// settleAll reports whether any command is still open.
+func (t *Tracker) settleAll() (open bool) {
+	t.mu.Lock()
+	sources := slices.Collect(maps.Values(t.content.Sources))
+	t.mu.Unlock()
+	for _, s := range sources {
+		open = s.settle() || open
+	}
+	return open
+}
+
+// settle brings the states up to date with the local topic, and reports whether any command is still open.
+func (s *Source) settle() bool {
+	t := s.tracker
+	t.settling.Lock()
+	defer t.settling.Unlock()
+	var open []command
+	complete := true
+	for id := range t.o.Queues(s.Topic) {
+		found, all := s.settleQueue(t.o.Spool.Queue(s.Topic, id))
+		open, complete = append(open, found...), complete && all
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if complete {
+		s.settleDeletedLocked(open)
+	}
+	maps.DeleteFunc(s.Readers, func(_ string, read outcome.Ranges) bool {
+		return len(read) == 0 || len(open) == 0 && read[len(read)-1].To <= s.Next && s.Ranges.At(read[len(read)-1].To-1).Final()
+	})
+	return len(open) > 0
+}
+
+// settleQueue returns the open commands of a queue, and whether those are all.
+func (s *Source) settleQueue(q *spool.Queue) (open []command, complete bool) {
+	t, end := s.tracker, q.Max()
+	from := max(s.settled[q.ID()], q.Min())
+	if from > end { // the topic was deleted
+		from = q.Min()
+	}
+	found, complete := t.read(q, max(from, end-window), end)
+	// The positions come first, because an event precedes the move that it explains.
+	retries, groups := t.retries.Load(), t.o.Groups(q)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, c := range found {
+		if !s.isOpenLocked(c.span) {
+			continue
+		}
+		state := s.stateLocked(c, groups, retries != t.retries.Load())
+		if state != s.Ranges.At(c.to-1) {
+			s.setLocked(c.from, c.to, state)
+		}
+		if !state.Final() {
+			open = append(open, c)
+		}
+	}
+	// Stored commands may be outside the window, unless the first that is known is within it.
+	first := slices.IndexFunc(s.Ranges, func(r outcome.Range) bool { return r.State == outcome.Stored })
+	complete = complete && (from >= end-window || first < 0 || len(open) > 0 && open[0].from <= s.Ranges[first].From)
+	if len(open) > 0 {
+		end = open[0].offset
+	}
+	if complete {
+		s.settled[q.ID()] = end
+	}
+	return open, complete
+}
+
+// read returns the commands of q in [from, to), and false if some may be missing.
+func (t *Tracker) read(q *spool.Queue, from, to int64) (found []command, ok bool) {
+	err := query.EachRecord(t.o.Spool, q, from, to, nil, func(v *message.View) {
+		if at, ok := StampOf(v.Properties()).parse(); ok {
+			life := t.o.Expiry.WithStream(expiry.Of(q.Topic(), v.PhysicalOffset(), v.Properties()))
+			if life.TTL > 0 {
+				life.TTL += expiryMargin
+			}
+			found = append(found, command{at, q.ID(), v.QueueOffset(), v.PhysicalOffset(), t.o.Expiry.Expired(life)})
+		}
+	})
+	return found, err == nil
+}
+
+// stateLocked decides on an open command. retrying says that a retry was served since the positions were read.
+func (s *Source) stateLocked(c command, groups map[string]outcome.Position, retrying bool) outcome.State {
+	t := s.tracker
+	fed, hasFeed := t.feeds[s.Topic]
+	queued := t.queued[c.stamp()] > 0
+	pending := queued || hasFeed && (int(c.queue) >= len(fed) || fed[c.queue] <= c.offset)
+	given := s.Readers[noGroup].At(c.to-1) == served
+	for group, at := range groups {
+		read := s.Readers[group].At(c.to - 1)
+		given = given || read != outcome.Unknown
+		pending = pending || at.Offset <= c.offset || read == returned || read == servedAgain && (at.Retrying || retrying)
+	}
+	switch {
+	case given && !pending:
+		return outcome.Consumed
+	case c.expired && !queued && !s.wasReadLocked(c.from, c.to):
+		return t.expiredStateLocked(c.logOffset)
+	}
+	return outcome.Stored
+}
+
+func (s *Source) wasReadLocked(from, to int64) bool {
+	for _, read := range s.Readers {
+		if slices.ContainsFunc(read, func(r outcome.Range) bool { return r.From < to && from < r.To }) {
+			return true
+		}
+	}
+	return false
+}
+
+// settleDeletedLocked ends the stored commands that are not among the open ones, because the edge has deleted them.
+func (s *Source) settleDeletedLocked(open []command) {
+	gone := s.Ranges.With(s.Next, math.MaxInt64, outcome.Unknown) // a power cut may have taken these, and they come again
+	for _, c := range open {
+		gone = gone.With(c.from, c.to, outcome.Unknown)
+	}
+	for _, r := range gone {
+		switch {
+		case r.State != outcome.Stored:
+		case r.From < max(s.Rewound, s.Crashed) || len(s.tracker.queued) > 0 || s.wasReadLocked(r.From, r.To):
+			s.setLocked(r.From, r.To, outcome.Untraced)
+		default:
+			s.setLocked(r.From, r.To, outcome.Missed)
+		}
+	}
+}
