@@ -32,7 +32,9 @@ func (b *Broker) GroupPositions(q *spool.Queue) map[string]outcome.Position {
 	for _, group := range slices.Concat(b.offsets.Groups(q.Topic()), b.clients.Groups(q.Topic())) {
 		retries := []string{message.RetryTopic(group), pop.RetryTopic(q.Topic(), group, protocol.PopRetryV1), pop.RetryTopic(q.Topic(), group, protocol.PopRetryV2)}
 		lags := func(topic string) bool { return b.lags(group, topic) }
-		all[group] = outcome.Position{Offset: b.acknowledged(group, q), Retrying: slices.ContainsFunc(retries, lags)}
+		all[group] = outcome.Position{
+			Offset: b.acknowledged(group, q), Reset: b.offsets.LastReset(q.Topic(), group, q.ID()), Retrying: slices.ContainsFunc(retries, lags),
+		}
 	}
 	return all
 }

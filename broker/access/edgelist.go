@@ -5,7 +5,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -70,22 +69,12 @@ func (a fleetAccess) Describe(edges []fleet.Edge, missed map[string]int64) {
 
 // HasEnrollments reports whether any edge has joined.
 func (c *Control) HasEnrollments() bool {
-	for range c.FirstJoins() {
-		return true
-	}
-	return false
-}
-
-// FirstJoins returns the enrolled edges, with the time at which each id first joined.
-func (c *Control) FirstJoins() iter.Seq2[string, time.Time] {
-	return func(yield func(string, time.Time) bool) {
-		byJoin := func(a, b enrollment) int { return cmp.Compare(a.Joined, b.Joined) }
-		for edge, row := range c.edges.Load().View().All() {
-			if len(row.hosts()) > 0 && !yield(edge, time.UnixMilli(slices.MinFunc(row.Hosts, byJoin).Joined)) {
-				return
-			}
+	for _, row := range c.edges.Load().View().All() {
+		if len(row.hosts()) > 0 {
+			return true
 		}
 	}
+	return false
 }
 
 // GroupOwners returns a function that tells which of some edges has a group as the default of a downlink, or "".

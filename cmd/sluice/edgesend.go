@@ -114,7 +114,9 @@ func (o *commanding) run(ctx context.Context, warn io.Writer) (err error) {
 	if len(edges) == 0 {
 		return errors.Join(leftOut, errors.New("nothing was sent"))
 	}
-	o.producer, err = client.NewProducer(o.client, client.ProducerOptions{Group: "sluice-cli"})
+	// One queue for all commands keeps those for an edge in order with those for all.
+	firstQueue := client.SelectorFunc(func(*client.Message, []client.Queue) int { return 0 })
+	o.producer, err = client.NewProducer(o.client, client.ProducerOptions{Group: "sluice-cli", Selector: firstQueue})
 	if err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ func (c clock) since(t time.Time) time.Duration { return max(c.said.Add(time.Sin
 // ttl is the shortest time to live that applies to a message, 0 for none. One that cannot be read is none.
 func (l *link) ttl(a *arrival) time.Duration {
 	shortest := l.TTL
-	for _, text := range []string{a.properties[PropertyTTL], requestTimeout(a.properties)} {
+	for _, text := range []string{a.properties[PropertyTTL], outcome.RequestTimeout(a.properties)} {
 		if d, err := timespan.Parse(text); err == nil && d > 0 && (shortest == 0 || d < shortest) {
 			shortest = d
 		}

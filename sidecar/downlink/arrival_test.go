@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -86,7 +87,7 @@ func TestEdgesNeverShareADefaultGroup(t *testing.T) {
 
 func TestTheTimeoutOfARequestHasItsClientsUnit(t *testing.T) {
 	for key, want := range map[string]string{"0A00000130390000000012ab34cd0001": "30s", "0A000001303918B4AAC212AB34CD0001": "30ms"} {
-		got := requestTimeout(map[string]string{"UNIQ_KEY": key, "CORRELATION_ID": "1b4e28ba-2fa1-41d2-883f-0016d3cca427", "TTL": "30"})
+		got := outcome.RequestTimeout(map[string]string{"UNIQ_KEY": key, "CORRELATION_ID": "1b4e28ba-2fa1-41d2-883f-0016d3cca427", "TTL": "30"})
 		if got != want {
 			t.Errorf("%s: %s, want %s", key, got, want)
 		}

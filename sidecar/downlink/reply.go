@@ -31,17 +31,6 @@ func (p *puller) returnAddress(m *message.Message, props map[string]string) stri
 	return a.ClientID()
 }
 
-// requestTimeout returns RocketMQ's property TTL with its unit. That is milliseconds, except in the requests of
-// Apache's Go client. Only these have a UUID as the correlation id, and zeros for Java's class loader in the unique key.
-func requestTimeout(props map[string]string) string {
-	const uuidLen, keyLen = 36, 32
-	key := props[message.PropertyUniqueKey]
-	if len(props[message.PropertyCorrelationID]) == uuidLen && len(key) == keyLen && key[12:20] == "00000000" {
-		return props[message.PropertyTTL] + "s"
-	}
-	return props[message.PropertyTTL] + "ms"
-}
-
 // Reply passes a reply to the upstream that the request came from, and returns nil once the requester has it.
 // token is the request's return address. Nothing is stored or retried. The error has the code ServiceNotAvailable
 // if the upstream has not responded, and SystemError if it cannot reach the requester.

@@ -15,6 +15,7 @@ import (
 type receiver struct {
 	id        string
 	joined    time.Time // for the first time; zero if it has not
+	deleted   int64     // see outcome.List
 	listed    fleet.Edge
 	downlinks []missed.Reader // the latest first, because a removed downlink leaves its group behind
 }
@@ -22,8 +23,9 @@ type receiver struct {
 // receivers returns all edges, sorted by id.
 func (s *Service) receivers() []*receiver {
 	byID := map[string]*receiver{}
-	for id, joined := range s.Access.FirstJoins() {
-		byID[id] = &receiver{id: id, joined: joined}
+	enrolled, _ := s.Access.EnrolledIDs()
+	for id := range enrolled {
+		byID[id] = &receiver{id: id, joined: time.UnixMilli(s.Access.FirstJoin(id))}
 	}
 	for _, e := range s.Edges.List() {
 		if e.State != fleet.Refused {
@@ -42,7 +44,11 @@ func (s *Service) receivers() []*receiver {
 				owner = named
 			}
 		}
-		if owner != nil && d.Tags != "" {
+		if owner == nil {
+			continue
+		}
+		owner.deleted += d.Missed
+		if d.Tags != "" && !d.Expected {
 			owner.downlinks = append(owner.downlinks, d)
 		}
 	}

@@ -61,10 +61,7 @@ func (s *Service) List(ctx context.Context, q outcome.Query, withBodies bool) (l
 		if !matched || q.Edges != r.id && s.Access.Revoked(r.id) {
 			continue
 		}
-		list := outcome.List{Edge: r.id, Obstacle: s.obstacle(r, tag), Unconfirmed: r.unconfirmed()}
-		for _, d := range r.downlinks {
-			list.Deleted += d.Missed
-		}
+		list := outcome.List{Edge: r.id, Obstacle: s.obstacle(r, tag), Unconfirmed: r.unconfirmed(), Deleted: r.deleted}
 		if at, sent := q.Sent[r.id]; sent && at.Broker == s.Broker {
 			list.Commands, err = s.lookUp(r, tag, at)
 		} else if q.Edges == r.id {

@@ -36,7 +36,7 @@ func (s *Service) recent(r *receiver, limit int, withBodies bool) (all []outcome
 		for to := q.Max(); to > first && len(all) < enough && err == nil; to -= searchStep {
 			var found []outcome.Command
 			found, err = s.read(r, q, max(to-searchStep, first), to, withBodies)
-			all = append(found, all...)
+			all = append(slices.DeleteFunc(found, r.joinedAfter), all...)
 		}
 		if len(queues) > 1 {
 			slices.SortStableFunc(all, func(a, b outcome.Command) int { return a.Sent.Compare(b.Sent) })
@@ -82,15 +82,13 @@ func (s *Service) read(r *receiver, q *spool.Queue, from, to int64, withBodies b
 		if withBodies && v.SysFlag()&message.Compressed == 0 {
 			c.Body = strings.ToValidUTF8(string(v.Body()[:min(len(v.Body()), maxBodyBytes)]), "?")
 		}
-		if !precedes(&c, r) {
-			found = append(found, c)
-		}
+		found = append(found, c)
 	})
 	return found, err
 }
 
-// precedes reports whether a command is from before the edge joined, and so was never meant for it.
-func precedes(c *outcome.Command, r *receiver) bool {
+// joinedAfter reports whether a command is from before the edge joined, and so was never meant for it.
+func (r *receiver) joinedAfter(c outcome.Command) bool {
 	return c.Sent.Before(r.joined) && !slices.ContainsFunc(r.downlinks, func(d missed.Reader) bool {
 		report, reports := d.Outcomes[c.Queue]
 		return !reports || c.Offset >= report.Start || report.Ranges.At(c.Offset) != outcome.Unknown
@@ -104,7 +102,8 @@ func property(v *message.View, name string) string {
 
 // hasExpired applies the times to live that a downlink finds in a message.
 func hasExpired(v *message.View, age time.Duration) bool {
-	return slices.ContainsFunc([]string{property(v, outcome.PropertyTTL), property(v, message.PropertyTTL) + "ms"}, func(text string) bool {
+	props := message.ParseProperties(v.Properties())
+	return slices.ContainsFunc([]string{props[outcome.PropertyTTL], outcome.RequestTimeout(props)}, func(text string) bool {
 		ttl, err := timespan.Parse(text)
 		return err == nil && ttl > 0 && age >= ttl
 	})

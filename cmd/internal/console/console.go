@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 // The values of STORE in a path, which are also the names of roles.
@@ -65,6 +66,8 @@ func New(o Options) *Console {
 	c.route(stores, "GET", "edges", c.withEdges(listEdges))
 	c.route(stores, "GET", "edge", c.withEdges(showEdge))
 	c.route(stores, "GET", "rollouts", c.withEdges(listRollouts))
+	c.route(stores, "GET", "commands", c.withCommands(protocol.ListCommands, showCommands))
+	c.route(stores, "POST", "commands/send", c.sendCommand)
 	c.route(edges, "GET", "edge/live", c.withEdge(showLiveEdge))
 	c.route(edges, "POST", "edge/replay", c.replayAtEdge)
 	c.route(edges, "POST", "edge/dismiss", c.withEdge(dismissAtEdge))

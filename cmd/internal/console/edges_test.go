@@ -55,7 +55,7 @@ func (c linkConn) Write(p []byte) (int, error) {
 }
 
 // startShop runs a core and its edge "shop", which has two dead letters. It returns the core's administrator.
-func startShop(t *testing.T, mode fleet.Mode) (root visitor, edge *nodetest.Node, uplink *link) {
+func startShop(t *testing.T, mode fleet.Mode, settings ...string) (root visitor, edge *nodetest.Node, uplink *link) {
 	authority, err := enroll.NewAuthority()
 	must(t, err)
 	file := filepath.Join(t.TempDir(), "authority.pem")
@@ -63,11 +63,11 @@ func startShop(t *testing.T, mode fleet.Mode) (root visitor, edge *nodetest.Node
 	root = start(t, "roles=namesrv,broker", "broker.max_message=4KiB", "gateway.listen=127.0.0.1:443", "gateway.authority="+file,
 		"access={authentication: true, authorization: true, admin: {user: root, password: root-secret}}")
 	token, err := authority.NewToken(enroll.Claims{
-		Addresses: []string{"127.0.0.1:443"}, Edge: "shop", Uses: 1, Expires: time.Now().Add(time.Hour).Unix(), Send: []string{"*"},
+		Addresses: []string{"127.0.0.1:443"}, Edge: "shop", Uses: 1, Expires: time.Now().Add(time.Hour).Unix(), Send: []string{"*"}, Receive: []string{"commands"},
 	})
 	must(t, err)
 	uplink = &link{Network: root.network}
-	edge = nodetest.Start(t, uplink, t.TempDir(), "roles=sidecar", "sidecar.remote="+string(mode), "sidecar.upstreams.core.token="+token.Text())
+	edge = nodetest.Start(t, uplink, t.TempDir(), append(settings, "roles=sidecar", "sidecar.remote="+string(mode), "sidecar.upstreams.core.token="+token.Text())...)
 	producer := root.with("Content-Type", "text/plain")
 	producer.node = edge
 	for range 2 {
@@ -75,6 +75,24 @@ func startShop(t *testing.T, mode fleet.Mode) (root visitor, edge *nodetest.Node
 	}
 	time.Sleep(time.Minute) // the edge joins, forwards and reports
 	return root.at(node.Admin).as("root", "root-secret"), edge, uplink
+}
+
+func TestCommandsNeedRightsOnTheirTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const list, send, open = api + "commands?id=shop", api + "commands/send?id=shop", `{"body":"open","ttl":"1h"}`
+		root, _, _ := startShop(t, fleet.Off, "sidecar.commands=true")
+		sender, reader := root.addUser("sender", "Topic:commands Pub"), root.addUser("reader", "Topic:commands Sub")
+		root.addUser("manager", "Cluster:DefaultCluster Get Update").expect(list, "", http.StatusForbidden)
+		reader.expect(send, open, http.StatusForbidden)
+		sender.expect(send, `{"body":"open","ttl":"soon"}`, http.StatusBadRequest)
+		sender.expect(send+"*", open, http.StatusNotFound)
+		sender.expect(send, open, http.StatusOK)
+		time.Sleep(time.Second)
+		reader.expect(list, "", http.StatusOK, `"body":"open"`, "needs the action Pub")
+		if _, text := sender.expect(list, "", http.StatusOK, `"state":"stored"`); strings.Contains(string(text), "open") {
+			t.Errorf("a user who may not read the topic sees bodies: %s", text)
+		}
+	})
 }
 
 func TestCallsOfAnEdgeNeedRightsAndTheOwnSite(t *testing.T) {

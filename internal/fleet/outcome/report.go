@@ -54,5 +54,6 @@ type Observer interface {
 // A Position says how far a consumer group has acknowledged a queue.
 type Position struct {
 	Offset   int64
-	Retrying bool // it has yet to acknowledge a retry that is due
+	Reset    int64 // changes when an operator moves the offset
+	Retrying bool  // it has yet to acknowledge a retry that is due
 }

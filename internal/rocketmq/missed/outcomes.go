@@ -30,6 +30,7 @@ func (s *Subscription) Reported(queue int32, r outcome.Report) {
 type Reader struct {
 	Group      string
 	Tags       string // "a || b" or "*"; empty if unknown
+	Expected   bool   // no downlink has read with it; see Table.Expect
 	Missed     int64
 	Outcomes   map[int32]outcome.Report // by queue
 	ReportedAt time.Time                // zero if this process has had no report
@@ -42,7 +43,10 @@ func (t *Table) Readers(topic string) (all []Reader) {
 	for _, s := range t.subscribers(topic) {
 		committed := t.o.Offsets.Queues(topic, s.key.group)
 		s.mu.Lock()
-		r := Reader{s.key.group, s.record.Tags, s.record.Missed, s.record.Outcomes, s.reportedAt, committed, map[int32]int64{}}
+		r := Reader{
+			Group: s.key.group, Tags: s.record.Tags, Expected: s.record.Expected != "", Missed: s.record.Missed,
+			Outcomes: s.record.Outcomes, ReportedAt: s.reportedAt, Committed: committed, PulledTo: map[int32]int64{},
+		}
 		for id, p := range s.record.Queues {
 			r.PulledTo[id] = p.pulledTo
 		}

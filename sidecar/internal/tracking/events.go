@@ -11,7 +11,7 @@ import (
 // The states in Source.Readers.
 const (
 	served      = outcome.Stored
-	returned    = outcome.Waiting // its retry is not due yet
+	returned    = outcome.Waiting // the group has passed it without an acknowledgement
 	servedAgain = outcome.Consumed
 )
 

@@ -63,11 +63,8 @@ func (s *Source) settle() bool {
 
 // settleQueue returns the open commands of a queue, and whether those are all.
 func (s *Source) settleQueue(q *spool.Queue) (open []command, complete bool) {
-	t, end := s.tracker, q.Max()
-	from := max(s.settled[q.ID()], q.Min())
-	if from > end { // the topic was deleted
-		from = q.Min()
-	}
+	t, end, last := s.tracker, q.Max(), s.queues[q]
+	from := max(last.settled, q.Min())
 	found, complete := t.read(q, max(from, end-window), end)
 	// The positions come first, because an event precedes the move that it explains.
 	retries, groups := t.retries.Load(), t.o.Groups(q)
@@ -77,6 +74,7 @@ func (s *Source) settleQueue(q *spool.Queue) (open []command, complete bool) {
 		if !s.isOpenLocked(c.span) {
 			continue
 		}
+		s.forgetSkippedLocked(c, last.groups, groups)
 		state := s.stateLocked(c, groups, retries != t.retries.Load())
 		if state != s.Ranges.At(c.to-1) {
 			s.setLocked(c.from, c.to, state)
@@ -92,8 +90,9 @@ func (s *Source) settleQueue(q *spool.Queue) (open []command, complete bool) {
 		end = open[0].offset
 	}
 	if complete {
-		s.settled[q.ID()] = end
+		last.settled = end
 	}
+	s.queues[q] = localQueue{last.settled, groups}
 	return open, complete
 }
 
@@ -109,6 +108,17 @@ func (t *Tracker) read(q *spool.Queue, from, to int64) (found []command, ok bool
 		}
 	})
 	return found, err == nil
+}
+
+// forgetSkippedLocked keeps a reset that has moved a group past a command from counting as its acknowledgement.
+func (s *Source) forgetSkippedLocked(c command, before, now map[string]outcome.Position) {
+	for group, was := range before {
+		skipped := now[group].Reset != was.Reset && was.Offset <= c.offset && c.offset < now[group].Offset
+		if read := s.Readers[group]; skipped && read.At(c.to-1) == served {
+			s.Readers[group] = read.With(c.from, c.to, returned)
+			s.tracker.saver.Changed()
+		}
+	}
 }
 
 // stateLocked decides on an open command. retrying says that a retry was served since the positions were read.

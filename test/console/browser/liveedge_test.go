@@ -17,7 +17,7 @@ import (
 
 const (
 	liveSection = `section[aria-label="Live status"]`
-	onlyRefresh = `[...document.querySelectorAll("main button")].map(b => b.innerText).join() === "Refresh"`
+	onlyRefresh = `[...document.querySelectorAll("main button:not(form *)")].map(b => b.innerText).join() === "Refresh"`
 )
 
 func must(t *testing.T, err error) {
@@ -95,6 +95,9 @@ func TestAnEdgeIsRepairedFromTheCore(t *testing.T) {
 	b.open(core.page("edge?id=shop-1"))
 	b.refreshUntil("'sluice status dismiss --edge shop-1'.* Dismiss losses .* core online .* commands online .* #3 refused")
 	b.seeFigure("Configuration", "own file")
+	b.until(`document.querySelector("input[name=body]").value = "<b>open</b>"`)
+	b.click("Send")
+	b.see(`section[aria-label="Commands"]`, "shop-1 stored <b>open</b>")
 	b.checkLayout("live-edge")
 
 	b.until("!performance.clearResourceTimings()")

@@ -8,9 +8,9 @@ export const PAGE_SIZE = 50;
 const FILTER_DELAY_MS = 200;
 
 const TONES = {
-  good: ["ok", "online", "in sync", "serving", "following", "reachable", "leader", "done"],
-  bad: ["refusing", "stuck", "offline", "stalled", "disk-full", "full", "refused", "quiet", "suspended", "stopped", "failed", "disconnected", "unreachable"],
-  muted: ["standby", "unreported", "follower", "replaced", "taken back"],
+  good: ["ok", "online", "in sync", "serving", "following", "reachable", "leader", "done", "consumed"],
+  bad: ["refusing", "stuck", "offline", "stalled", "disk-full", "full", "refused", "quiet", "suspended", "stopped", "failed", "disconnected", "unreachable", "expired", "missed"],
+  muted: ["standby", "unreported", "follower", "replaced", "taken back", "stored"],
 };
 
 // badge shows a state in the colour of its severity. Any other state is a warning.

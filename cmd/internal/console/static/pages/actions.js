@@ -14,16 +14,21 @@ export function outcomeNote(edge) {
   return el("section", { role: "status", hidden: !recent }, recent && note(outcome.tone, outcome.text));
 }
 
-// actionButton calls run, which returns the text of its outcome, and then done. A question must be confirmed first.
-export function actionButton({ label, verb, question, destructive, edge, run, done }) {
+// act calls run, which returns the text of its outcome.
+export async function act({ verb, edge, run }) {
+  try {
+    outcome = { edge, tone: "good", text: await run() };
+  } catch (error) {
+    outcome = { edge, tone: "bad", text: `Cannot ${verb}: ${visible(error.message)}` };
+  }
+  outcome.until = performance.now() + OUTCOME_MS;
+}
+
+// actionButton calls act, and then done. A question must be confirmed first.
+export function actionButton({ label, question, destructive, done, ...action }) {
   const onclick = async () => {
     if (question && !confirm(question)) return;
-    try {
-      outcome = { edge, tone: "good", text: await run() };
-    } catch (error) {
-      outcome = { edge, tone: "bad", text: `Cannot ${verb}: ${visible(error.message)}` };
-    }
-    outcome.until = performance.now() + OUTCOME_MS;
+    await act(action);
     done();
   };
   return el("button", { class: destructive && "bad", onclick }, label);

@@ -6,6 +6,7 @@ import { changed } from "../route.js";
 import {
   badge, code, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles,
 } from "../widgets.js";
+import { commands } from "./commands.js";
 import { liveStatus, visitEdge } from "./liveedge.js";
 
 const TONES = { failing: "bad", warning: "warning", notice: "muted" };
@@ -120,13 +121,14 @@ function reportedProblems(e, { status }) {
 
 export async function edge({ parameters, refresh }) {
   const live = visitEdge(parameters.id, refresh);
-  const e = await get(["edge"], { id: parameters.id });
+  const [e, commandSection] = await Promise.all([get(["edge"], { id: parameters.id }), commands(parameters.id, refresh)]);
   const reported = e.samples.length > 0;
   const facts = [e.address, e.version && `version ${e.version}`, e.user && `user ${e.user}`].filter(Boolean);
   return [
     heading(visible(e.id), badge(e.revoked ? "revoked" : e.state), muted(visible(facts.join(" · ")))),
     el("section", { "aria-label": "Problems" }, reportedProblems(e, live)),
     liveStatus(e, live),
+    commandSection,
     refusedHosts([e]),
     el("h2", {}, "Last report"),
     tiles(["Last contact", ago(e.silent_ns), reported ? `reported ${ago(e.report_age_ns ?? 0)}` : "never reported"], ...(reported ? figures(e) : [])),
