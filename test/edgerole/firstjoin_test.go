@@ -1,0 +1,34 @@
+package edgerole
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+)
+
+func TestAnEdgeRunsOnlyTheCommandsSinceItsIDFirstJoined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		c.command("all", "old", "")
+		c.join(identity("a"))
+		c.command("all", "new", "")
+		time.Sleep(time.Second)
+		replacement := c.joinShop(identity("a"), "sidecar.default_queues=1", "sidecar.commands=true")
+		time.Sleep(10 * time.Second)
+		queues, err := replacement.client.Queues(t.Context(), "commands")
+		fixture.Must(t, err)
+		var got []string
+		for _, q := range queues {
+			result, err := replacement.client.Pull(t.Context(), client.PullRequest{Queue: q, Group: "tills", Max: 32})
+			fixture.Must(t, err)
+			got = append(got, bodies(result.Messages)...)
+		}
+		if fmt.Sprint(got) != "[new]" {
+			t.Errorf("the edge has %q", got)
+		}
+	})
+}
