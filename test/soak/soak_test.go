@@ -19,6 +19,7 @@ type soak struct {
 	core    *site
 	edges   []*site
 	ledger  ledger.Ledger
+	claims  claims
 	settled time.Time      // the end of the last round's checks
 	fetched ledger.Offsets // of the core; no edge needs a command before them
 	peaks   map[string]int // by the name of a resource
@@ -44,18 +45,20 @@ var checks = []struct {
 	{"new messages in both directions", (*soak).flowing},
 	{"every message, or a report of the gap at both ends", (*soak).delivered},
 	{"a status without problems", (*soak).healthy},
+	{"true states of commands", (*soak).statesTrue},
 	{"resources within their limits", (*soak).bounded},
 	{"the consumers", (*soak).caughtUp},
 }
 
 func TestSoak(t *testing.T) {
 	possible := chooseBinary(t)
-	s := &soak{run: newRun(t), peaks: map[string]int{}}
+	s := &soak{run: newRun(t), peaks: map[string]int{}, claims: claims{heard: map[claim]time.Time{}}}
 	s.layOut()
 	defer s.finish()
 	s.startCore()
 	s.startEdges()
 	s.background.Go(s.watch)
+	s.background.Go(s.followCommands)
 	for _, at := range s.sites() {
 		s.background.Go(at.consumer.run)
 	}
@@ -108,6 +111,7 @@ func (s *soak) finish() {
 		s.t.Error(err)
 	}
 	s.t.Logf("acknowledged messages: %v", s.ledger.Acknowledged())
+	s.t.Logf("checked states of commands: %v", s.claims.countByState())
 	s.t.Logf("most resources of a host: %v", s.peaks)
 	if s.t.Failed() {
 		for _, h := range s.hosts() {

@@ -48,6 +48,7 @@ type entry struct {
 	mayRepeat    bool
 	excused      []string // the sites that need not store it
 	records      []Record
+	readAt       []string // the sites whose consumer has read it, even from a disk that is gone
 }
 
 // TimeFormat is the format of times in findings.
@@ -105,7 +106,7 @@ func (l *Ledger) Store(r Record) error {
 		return fmt.Errorf("stored, but never sent: %+v", r)
 	}
 	e := l.entries[r.ID]
-	e.records = append(e.records, r)
+	e.records, e.readAt = append(e.records, r), append(e.readAt, r.Site)
 	l.records = append(l.records, r)
 	return nil
 }
@@ -121,4 +122,24 @@ func (l *Ledger) Acknowledged() map[string]int {
 		}
 	}
 	return counts
+}
+
+// A Fate is what has happened to a message at one site.
+type Fate struct {
+	Due       time.Time
+	Addressed bool
+	Read      bool // the site's consumer has had it
+	Stored    bool // it had it from the site's present disk
+	Excused   bool // a lost disk or a reported gap explains its absence
+}
+
+// FateAt returns the fate of a message, which is zero if that was never sent.
+func (l *Ledger) FateAt(site string, id ID) Fate {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if id < 0 || int(id) >= len(l.entries) {
+		return Fate{}
+	}
+	e := l.entries[id]
+	return Fate{e.due(), slices.Contains(e.To, site), slices.Contains(e.readAt, site), e.storedAt(site), slices.Contains(e.excused, site)}
 }
