@@ -22,7 +22,7 @@ import (
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 // report matches a command that changes nothing, and whose output follows the state of a node with a delay.
-var report = regexp.MustCompile(`\Asluice (status|gaps|group lag|edge status \S+|\w+ (list|status))( -.*)?\n\z`)
+var report = regexp.MustCompile(`\Asluice (status|gaps|group lag|edge (status|commands) \S+|\w+ (list|status))( -.*)?\n\z`)
 
 // reportPause is the time between two runs of a report, each of which starts a process.
 const reportPause = 250 * time.Millisecond
