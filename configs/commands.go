@@ -1,11 +1,14 @@
 package configs
 
 import (
+	"cmp"
+
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
 )
 
 // addCommandDownlink adds the downlink that sidecar.commands stands for, unless another has its name or its topic.
+// One of that name without a topic only changes keys, such as the ttl.
 func (c *Config) addCommandDownlink() {
 	s := &c.Sidecar
 	if !s.Commands {
@@ -17,16 +20,21 @@ func (c *Config) addCommandDownlink() {
 		return
 	}
 	for name, d := range s.Downlinks {
-		if name == enroll.CommandTopic || d.Upstream == core && matches(d.From, enroll.CommandTopic) {
+		if name == enroll.CommandTopic && d.From != "" || d.Upstream == core && matches(d.From, enroll.CommandTopic) {
 			return
 		}
 	}
 	if s.Downlinks == nil {
 		s.Downlinks = map[string]Downlink{}
 	}
-	s.Downlinks[enroll.CommandTopic] = Downlink{Upstream: core, From: enroll.CommandTopic, Tags: "all || {edge}"}
+	d := s.Downlinks[enroll.CommandTopic]
+	d.Upstream, d.From, d.Tags = cmp.Or(d.Upstream, core), enroll.CommandTopic, cmp.Or(d.Tags, "all || {edge}")
+	s.Downlinks[enroll.CommandTopic] = d
 	for _, key := range []string{"upstream", "from", "tags"} {
-		c.origins["sidecar.downlinks."+enroll.CommandTopic+"."+key] = inferredOrigin
+		key = "sidecar.downlinks." + enroll.CommandTopic + "." + key
+		if !c.given(key) {
+			c.origins[key] = inferredOrigin
+		}
 	}
 }
 

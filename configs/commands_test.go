@@ -12,6 +12,7 @@ func TestCommandsStandsForADownlinkUnlessOneIsWritten(t *testing.T) {
 	for text, want := range map[string]map[string]Downlink{
 		edge:   nil,
 		joined: {"commands": implied},
+		joined + "  downlinks: {commands: {tags: a}}":                  {"commands": {Upstream: "hq", From: "commands", Tags: "a"}},
 		joined + "  downlinks: {commands: {upstream: hq, from: jobs}}": {"commands": {Upstream: "hq", From: "jobs"}},
 		joined + "  downlinks: {own: {upstream: hq, from: commands}}":  {"own": {Upstream: "hq", From: "commands"}},
 		joined + "  downlinks: {own: {upstream: hq, from: jobs}}":      {"own": {Upstream: "hq", From: "jobs"}, "commands": implied},

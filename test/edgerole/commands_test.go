@@ -35,7 +35,7 @@ func startCommanded(t *testing.T) *commandedShop {
 
 func (s *commandedShop) run() {
 	s.inputs = s.last.Next().String()
-	s.shop = s.startShop(identity("a"), s.store, "sidecar.default_queues=1", "sidecar.max_message=4KiB",
+	s.shop = s.startShop(identity("a"), s.store, "sidecar.default_queues=1", "sidecar.max_message=4KiB", "access.unsigned_remote_operators=true",
 		"sidecar.downlinks.commands={upstream: core, from: commands, tags: 'all || {edge}'}", "sidecar.doors.http.listen="+s.inputs+":9801",
 		"sidecar.doors.mqtt={listen: '"+s.inputs+":1883', feeds: [{topic: commands, publish: valve}]}")
 	s.local = s.dial(s.newHost(), nil)
@@ -63,6 +63,7 @@ func (c *core) wantStates(want string) {
 }
 
 func (p *peer) commit(group, topic string, offset int64) {
+	p.callAt(p.broker, pull(group, "absent", "*")) // creates the group
 	p.must(protocol.NewRequest(protocol.UpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: group, Topic: topic, CommitOffset: offset}, nil))
 }
 
@@ -163,6 +164,7 @@ func TestSubscribersAndEventReadersConsumeCommands(t *testing.T) {
 	})
 }
 
+//test:long
 func TestAReusedOffsetInheritsNoState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, backup := startCommanded(t), t.TempDir()

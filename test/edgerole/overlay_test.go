@@ -83,7 +83,7 @@ func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
 		wantText(t, s.roll(fleet.Rollout{Text: goodOverlay}), "done")
 		cases := [][2]string{
 			{"sidecar.downlinks.d: {upstream: core, from: payroll}", "has no permission to access Topic:payroll"},
-			{"sidecar.downlinks.d: {upstream: core, from: commands}", "downlink d does not work"}, // the topic does not exist
+			{"sidecar.downlinks.d: {upstream: core, from: 'commands-{edge}'}", "downlink d does not work"}, // the topic does not exist
 			{"sidecar.lanes: [{topics: ['*'], upstream: core, rename: payroll}]", "rejected: upstream core would deny the route of t"},
 			{"sidecar.upstreams.core.daily_budget: 300KiB", "is used up"},
 			{"sidecar.upstreams.core.daily_budget: 250KiB", "cuts the edge off"},

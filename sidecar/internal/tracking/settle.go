@@ -52,20 +52,25 @@ func (s *Source) settle() bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if complete {
-		s.settleDeletedLocked(open)
+	if !complete {
+		return len(open) > 0
 	}
+	s.settleDeletedLocked(open)
 	maps.DeleteFunc(s.Readers, func(_ string, read outcome.Ranges) bool {
-		return len(read) == 0 || len(open) == 0 && read[len(read)-1].To <= s.Next && s.Ranges.At(read[len(read)-1].To-1).Final()
+		return len(read) == 0 || len(open) == 0 && s.Ranges.At(read[len(read)-1].To-1).Final()
 	})
 	return len(open) > 0
 }
 
 // settleQueue returns the open commands of a queue, and whether those are all.
 func (s *Source) settleQueue(q *spool.Queue) (open []command, complete bool) {
-	t, end, last := s.tracker, q.Max(), s.queues[q]
-	from := max(last.settled, q.Min())
+	t, end, last := s.tracker, q.Max(), s.queues[q.ID()]
+	from := max(last.first.offset, q.Min())
 	found, complete := t.read(q, max(from, end-window), end)
+	if from > q.Min() && (len(found) == 0 || found[0].logOffset != last.first.logOffset) { // the topic may have been deleted
+		from = q.Min()
+		found, complete = t.read(q, max(from, end-window), end)
+	}
 	// The positions come first, because an event precedes the move that it explains.
 	retries, groups := t.retries.Load(), t.o.Groups(q)
 	t.mu.Lock()
@@ -86,13 +91,14 @@ func (s *Source) settleQueue(q *spool.Queue) (open []command, complete bool) {
 	// Stored commands may be outside the window, unless the first that is known is within it.
 	first := slices.IndexFunc(s.Ranges, func(r outcome.Range) bool { return r.State == outcome.Stored })
 	complete = complete && (from >= end-window || first < 0 || len(open) > 0 && open[0].from <= s.Ranges[first].From)
-	if len(open) > 0 {
-		end = open[0].offset
+	switch {
+	case !complete:
+	case len(open) > 0:
+		last.first = open[0]
+	case len(found) > 0:
+		last.first = found[len(found)-1]
 	}
-	if complete {
-		last.settled = end
-	}
-	s.queues[q] = localQueue{last.settled, groups}
+	s.queues[q.ID()] = localQueue{last.first, groups}
 	return open, complete
 }
 

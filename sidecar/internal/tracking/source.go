@@ -7,7 +7,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // A Source has the commands that one downlink has fetched from one queue. Stamp and Moved accept a nil Source.
@@ -17,13 +16,13 @@ type Source struct {
 	tracker *Tracker
 	id      uint32
 	changed wake.Signal
-	queues  map[*spool.Queue]localQueue // guarded by Tracker.settling
+	queues  map[int32]localQueue // guarded by Tracker.settling
 }
 
 // A localQueue is what the last pass over a queue has found.
 type localQueue struct {
-	settled int64 // no earlier command is open
-	groups  map[string]outcome.Position
+	first  command // no earlier command is open
+	groups map[string]outcome.Position
 }
 
 type savedSource struct {
@@ -58,7 +57,7 @@ func (t *Tracker) Source(name, topic, tags string, next int64) *Source {
 }
 
 func (t *Tracker) addLocked(id uint32, s *Source) {
-	s.tracker, s.id, s.changed, s.queues = t, id, wake.NewSignal(), map[*spool.Queue]localQueue{}
+	s.tracker, s.id, s.changed, s.queues = t, id, wake.NewSignal(), map[int32]localQueue{}
 	t.content.Sources[id] = s
 	topics := map[string]bool{}
 	for each := range maps.Values(t.content.Sources) {
