@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 )
@@ -56,21 +58,28 @@ the edge has last reported, so the edge may be offline.
 	return cmd
 }
 
-// commandBrokers returns the brokers that have the topic of commands, by name.
+// commandBrokers returns the brokers that have the topic of commands, by name, with those that are away.
 func commandBrokers(ctx context.Context, c *client.Client) (names []string, err error) {
-	route, err := c.Route(ctx, enroll.CommandTopic)
-	if errors.Is(err, client.ErrTopicNotFound) {
+	resp, err := c.CallNameServer(ctx, func() *protocol.Command {
+		return protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: enroll.CommandTopic, AcceptStandardJSONOnly: true, WithAbsent: true}, nil)
+	})
+	var route protocol.TopicRouteData
+	if err == nil {
+		err = cmp.Or(resp.Err(), protocol.Unmarshal(resp.Body, &route))
+	}
+	if errcode.Is(err, protocol.TopicNotExist) {
 		return nil, errors.New("the core has no topic commands; it gets one when an edge joins that may consume it, or with 'sluice topic create commands'")
 	} else if err != nil {
 		return nil, err
 	}
-	for _, q := range route.Read {
+	for _, q := range slices.Concat(route.QueueDatas, route.AbsentQueueDatas) {
 		names = append(names, q.BrokerName)
 	}
 	if len(names) == 0 {
-		return nil, errors.New("no broker lets edges read the topic commands; see 'sluice topic describe commands'")
+		return nil, errors.New("the topic commands has no queues; see 'sluice topic describe commands'")
 	}
-	return slices.Compact(names), nil
+	slices.Sort(names)
+	return names, nil
 }
 
 // queryCommands asks the master of a broker. It fails if no edge matches.

@@ -205,12 +205,15 @@ func TestCommandsThatNoEdgeTakesAreANotice(t *testing.T) {
 		for _, tag := range []string{"a", "all", "unstarted", "deaf", "misspelt", ""} {
 			s.command(tag, "open", "")
 		}
+		for _, edge := range []string{"unstarted", "deaf", "misspelt"} {
+			s.admin.must(send(protocol.SendMessageV2, "commands-"+edge, "open"))
+		}
 		time.Sleep(time.Minute)
 		var tags []string
 		for _, p := range s.Broker().Problems() {
 			tags = append(tags, p.Subject)
 		}
-		if strings.Join(tags, ",") != ",deaf,misspelt" {
+		if strings.Join(tags, ",") != ",deaf,misspelt,commands-deaf,commands-misspelt" {
 			t.Errorf("problems: %+v", s.Broker().Problems())
 		}
 	})

@@ -79,7 +79,7 @@ func (s *Service) List(ctx context.Context, q outcome.Query, withBodies bool) (l
 	return lists, nil
 }
 
-func (s *Service) queues() (all []*spool.Queue) {
+func (s *Service) queues(topic string) (all []*spool.Queue) {
 	if t, ok := s.Topics.Get(topic); ok {
 		for id := range max(t.ReadQueueNums, t.WriteQueueNums) {
 			all = append(all, s.Spool.Queue(topic, id))

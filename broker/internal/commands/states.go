@@ -30,7 +30,7 @@ var notes = map[outcome.State]string{
 
 // recent returns an edge's last commands.
 func (s *Service) recent(r *receiver, limit int, withBodies bool) (all []outcome.Command, err error) {
-	queues := s.queues()
+	queues := s.queues(topic)
 	for _, q := range queues {
 		first, enough := max(q.Min(), q.Max()-int64(maxSearched/len(queues))), len(all)+limit
 		for to := q.Max(); to > first && len(all) < enough && err == nil; to -= searchStep {

@@ -18,7 +18,7 @@ import (
 )
 
 var commandUnclaimed = health.Kind{Code: "command-unclaimed", Severity: health.Notice,
-	Fix: "Give each command an edge's id or all as its tag, or send it with 'sluice edge send', which checks the edge."}
+	Fix: "Correct the tag or the topic, or give the edge a downlink. Send commands with 'sluice edge send', which checks the edge."}
 
 const (
 	noticeFor  = 24 * time.Hour
@@ -29,8 +29,9 @@ const (
 
 // unclaimed has the tags of recent commands that no edge is known to take.
 type unclaimed struct {
-	mu    sync.Mutex
-	byTag map[string]tagUse
+	mu     sync.Mutex
+	byTag  map[string]tagUse
+	topics []string // see reviewOwnTopics
 }
 
 type tagUse struct {
@@ -42,12 +43,12 @@ type tagUse struct {
 // the topics change.
 func (s *Service) Run(ctx context.Context, again func() <-chan struct{}) {
 	next, grown := map[int32]int64{}, wake.NewSignal()
-	for _, q := range s.queues() {
+	for _, q := range s.queues(topic) {
 		next[q.ID()] = q.DispatchedMax()
 	}
-	for ctx.Err() == nil {
+	for ownTopics := s.reviewOwnTopics(nil); ctx.Err() == nil; ownTopics = s.reviewOwnTopics(ownTopics) {
 		due, watches, tags := again(), map[*spool.Queue]*spool.Watch{}, map[string]bool{}
-		for _, q := range s.queues() {
+		for _, q := range s.queues(topic) {
 			end := q.DispatchedMax()
 			if s.Access.HasEnrollments() { // otherwise it is a topic like any other
 				s.addTags(tags, q, max(next[q.ID()], end-maxSearched), end)
@@ -63,7 +64,9 @@ func (s *Service) Run(ctx context.Context, again func() <-chan struct{}) {
 		case <-ctx.Done():
 		case <-due:
 		case <-grown:
-			wake.Sleep(ctx, time.Second/2) // a review takes a pass over all edges
+		}
+		if s.Access.HasEnrollments() {
+			wake.Sleep(ctx, time.Second/2) // a review takes a pass over all edges and topics
 		}
 		for q, w := range watches {
 			q.Unwatch(w)
@@ -129,7 +132,7 @@ func (s *Service) whyUnclaimed(receivers []*receiver, tag string) (cause string,
 	return cause, false
 }
 
-// Problems implements health.Part. The subject of a problem is the tag.
+// Problems implements health.Part. The subject of a problem is the tag or the topic.
 func (s *Service) Problems() (found []health.Problem) {
 	u := &s.unclaimed
 	u.mu.Lock()
@@ -138,6 +141,9 @@ func (s *Service) Problems() (found []health.Problem) {
 		if use := u.byTag[tag]; use.cause != "" && len(found) < maxNotices {
 			found = append(found, commandUnclaimed.Problemf(strings.ToValidUTF8(tag, "?"), "no edge will take the commands with the tag %q: %s", tag, use.cause))
 		}
+	}
+	for _, name := range u.topics {
+		found = append(found, commandUnclaimed.Problemf(name, "no downlink has asked for the commands in the topic %s", name))
 	}
 	return found
 }
