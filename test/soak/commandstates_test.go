@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/sluicemq/sluice/test/soak/ledger"
 )
 
@@ -100,16 +102,18 @@ func (at *site) listCommands() (listed []claim, err error) {
 }
 
 // statesTrue checks that the states have caught up with a time, and that all earlier claims have come true.
-func (s *soak) statesTrue(ended time.Time) (all error) {
+func (s *soak) statesTrue(ended time.Time) error {
+	var edges errgroup.Group
 	for _, at := range s.edges {
-		all = errors.Join(all, at.statesCurrent(ended))
+		edges.Go(func() error { return at.statesCurrent(ended) })
 	}
+	behind := edges.Wait()
 	for c, heard := range s.claims.snapshot() {
 		if c.refuted() || heard.Before(ended) && c.unproved() {
 			return errors.New(c.String())
 		}
 	}
-	return all
+	return behind
 }
 
 // statesCurrent wants all earlier commands consumed only at the steady edge, because a crash can lose that knowledge.
