@@ -27,6 +27,7 @@ const (
 	cloned
 	steppedClock // by any amount
 	wrongClock   // by enough to be reported, here or at the core
+	revoking     // at the core
 )
 
 // causes has the events at a site, in this round and in the whole run.
@@ -73,6 +74,8 @@ var alarms = map[string]cause{
 	clockWrongCode:    wrongClock,
 	clocksDifferCode:  wrongClock,
 	timestampsCode:    steppedClock,
+
+	"command-unclaimed": revoking,
 }
 
 // fleetAlarms is the same for the problems that stay in the list of edges for a day.

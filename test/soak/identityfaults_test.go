@@ -65,6 +65,7 @@ func runClone(st step) {
 
 func revokeByMistake(st step) {
 	st.causes.add(refused)
+	st.core.causes.add(revoking)
 	st.awaitAtCore("edge", "revoke", st.name, "--yes")
 	st.admit()
 }
