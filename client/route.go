@@ -304,7 +304,7 @@ func (c *Client) refreshRoute(ctx context.Context, topic string) (*Route, error)
 
 // refreshSince is refreshRoute. Unless since is 0, it also confirms the routes that have not changed since that version.
 func (c *Client) refreshSince(ctx context.Context, topic string, since uint64) (*Route, error) {
-	found, info, resp, err := c.queryRoute(ctx, topic, since)
+	found, info, resp, err := c.queryRoute(ctx, topic, func() *protocol.Command { return c.routeRequest(topic, 0, since) })
 	if since != 0 && resp.Command != nil {
 		c.routes.confirm(lookup.ChangesOf(resp.Command))
 	}
@@ -340,15 +340,19 @@ func (c *Client) ForgetRoutes() {
 
 // QueryRoute asks a name server for what it knows of a topic, keeping nothing.
 func (c *Client) QueryRoute(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
-	found, _, _, err := c.queryRoute(ctx, topic, 0)
+	found, _, _, err := c.queryRoute(ctx, topic, func() *protocol.Command {
+		request := c.routeRequest(topic, 0, 0)
+		request.AddField(lookup.FieldInspect, "true")
+		return request
+	})
 	if err != nil {
 		return nil, err
 	}
 	return found.Data, nil
 }
 
-func (c *Client) queryRoute(ctx context.Context, topic string, since uint64) (found *lookup.Route, info protocol.RouteTerms, resp lookup.Response, err error) {
-	found, resp, err = c.names.Route(ctx, topic, calling(c, func() *protocol.Command { return c.routeRequest(topic, 0, since) }))
+func (c *Client) queryRoute(ctx context.Context, topic string, request func() *protocol.Command) (found *lookup.Route, info protocol.RouteTerms, resp lookup.Response, err error) {
+	found, resp, err = c.names.Route(ctx, topic, calling(c, request))
 	if resp.Command != nil {
 		info, err = protocol.RouteTermsOf(resp.Command), cmp.Or(responseError(resp.Command), err)
 	}

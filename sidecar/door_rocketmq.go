@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -17,8 +18,8 @@ import (
 // address, as its name server's.
 type rocketDoor struct {
 	topics    *topics.Table
-	ensure    func(ctx context.Context, topic string) (*topics.Topic, bool)
-	announce  func(topic string) // called before a topic's route is sent
+	ensure    func(ctx context.Context, topic string, inspecting bool) (*topics.Topic, bool)
+	announce  func(topic string) (*topics.Topic, bool) // called before a topic's route is sent
 	suspended func() error
 	cluster   string
 	name      string
@@ -51,17 +52,20 @@ func (d *rocketDoor) route(ctx context.Context, c *remoting.Conn, req *protocol.
 	if err := req.DecodeHeader(&h); err != nil {
 		return nil, err
 	}
+	_, inspecting := req.Fields.Get(lookup.FieldInspect)
 	topic, ok := d.topics.Get(h.Topic)
 	if !ok && message.ValidateTopic(h.Topic) == nil {
 		if err := d.suspended(); err != nil { // creating the topic would wait for the slaves
 			return nil, protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v", err)
 		}
-		topic, ok = d.ensure(ctx, h.Topic)
+		topic, ok = d.ensure(ctx, h.Topic, inspecting || h.Topic == lookup.ProbeTopic)
+	}
+	if ok && !inspecting {
+		topic, ok = d.announce(topic.Name)
 	}
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "No topic route info in name server for the topic: %s", h.Topic)
 	}
-	d.announce(topic.Name)
 	route := protocol.TopicRouteData{
 		QueueDatas: []protocol.QueueData{{
 			BrokerName: d.name, ReadQueueNums: topic.ReadQueueNums, WriteQueueNums: topic.WriteQueueNums,

@@ -98,7 +98,7 @@ func testLocalTopicHasTheUpstreamsQueues(t *testing.T) {
 	up.queues = map[string]int{"narrow": 2, "wide": 24, "posted": 24}
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
 	c := newClient(t, s.sidecar.RocketMQAddr().String())
-	for topic, want := range map[string]int{"narrow": 2, "wide": 24} {
+	for topic, want := range map[string]int{"narrow": 2, "wide": 24, "unused": 4} {
 		route, err := c.Route(deadline(t), topic)
 		if err != nil || len(route.Write) != want {
 			t.Errorf("topic %s has the route %+v (%v), want %d queues", topic, route, err, want)
@@ -108,8 +108,8 @@ func testLocalTopicHasTheUpstreamsQueues(t *testing.T) {
 	if route, err := c.Route(deadline(t), "posted"); err != nil || len(route.Write) != 24 {
 		t.Errorf("a topic made by a post has the route %+v (%v), want 24 queues", route, err)
 	}
-	if _, err := c.Route(deadline(t), "unknown"); !errors.Is(err, client.ErrTopicNotFound) {
-		t.Errorf("the route of an unknown topic: %v", err)
+	if _, err := c.QueryRoute(deadline(t), "unknown"); !errors.Is(err, client.ErrTopicNotFound) {
+		t.Errorf("the inspection of an unknown topic: %v", err)
 	}
 	s.must("new", "x")
 	if route, err := c.Route(deadline(t), "new"); err != nil || len(route.Write) != 4 {

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
@@ -26,16 +25,13 @@ const (
 )
 
 // queueGrowth gives local topics more queues when their upstream has more. It asks about a topic
-// when forwarding has advanced, because the sender then has the route at hand, and when a client
-// fetches the route of a topic whose upstream count is still unknown. Growth moves the keys of
-// RocketMQ clients, so it ends once a client has fetched the route of a topic whose count is known.
+// when forwarding has advanced, because the sender then has the route at hand.
+// keyorder.Table.MayGrow says which topics qualify.
 type queueGrowth struct {
 	counts *queueCounts
 	spool  *spool.Spool
 	order  func(topic string) streams.Order
 	log    *slog.Logger
-
-	fetched sync.Map // names of topics whose route a client fetched since the last pass
 
 	// Owned by the caller of pass.
 	topics  map[string]*growthState
@@ -45,7 +41,6 @@ type queueGrowth struct {
 type growthState struct {
 	forwarded, backlog int64 // summed over the forwarding cursors
 	askedAt            int64 // forwarded at the last query
-	known              bool  // the upstream has given a count
 	failures           int
 	notBefore          time.Time
 }
@@ -55,13 +50,10 @@ func (g *queueGrowth) pass(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, growthTimeout)
 	defer cancel()
 	dispatched := g.spool.Dispatched()
-	if dispatched != g.settled {
-		g.measure()
-	}
-	g.settleFetched(ctx)
 	if dispatched == g.settled {
 		return
 	}
+	g.measure()
 	idle := true
 	for topic, state := range g.topics {
 		if state.forwarded != state.askedAt && !time.Now().Before(state.notBefore) && ctx.Err() == nil {
@@ -71,28 +63,6 @@ func (g *queueGrowth) pass(ctx context.Context) {
 	}
 	if idle && ctx.Err() == nil {
 		g.settled = dispatched
-	}
-}
-
-// settleFetched gives the topics that RocketMQ clients use their final queue count. It may use
-// half the time of a pass; clients fetch the remaining routes again.
-func (g *queueGrowth) settleFetched(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, growthTimeout/2)
-	defer cancel()
-	var final []string
-	for key := range g.fetched.Range {
-		g.fetched.Delete(key)
-		topic, _ := key.(string)
-		state := g.state(topic)
-		if !state.known && ctx.Err() == nil {
-			g.grow(ctx, topic, state)
-		}
-		if state.known {
-			final = append(final, topic)
-		}
-	}
-	if err := g.counts.keys.Fix(final...); err != nil {
-		g.log.Warn("cannot save final queue counts; the topics may grow again", "err", err)
 	}
 }
 
@@ -142,7 +112,7 @@ func (g *queueGrowth) follow(ctx context.Context, topic string, state *growthSta
 
 // grow raises a topic's queue count to its upstream's. It returns false if it has to be repeated.
 func (g *queueGrowth) grow(ctx context.Context, topic string, state *growthState) bool {
-	if !lanes.Forwarded(topic) || message.IsSystemTopic(topic) || topic == streams.GapTopic || g.counts.keys.Fixed(topic) {
+	if !lanes.Forwarded(topic) || message.IsSystemTopic(topic) || topic == streams.GapTopic || !g.counts.keys.MayGrow(topic) {
 		return true
 	}
 	if t, ok := g.counts.topics.Get(topic); !ok || t.WriteQueueNums == 1 {
@@ -164,6 +134,5 @@ func (g *queueGrowth) grow(ctx context.Context, topic string, state *growthState
 	if grown {
 		g.log.Info("raised the topic's queue count to its upstream's", "topic", topic, "queues", queues)
 	}
-	state.known = true
 	return true
 }

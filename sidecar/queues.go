@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -60,15 +61,13 @@ func (q *queueCounts) settled(table *topics.Table, topic string) int {
 	return int(t.WriteQueueNums)
 }
 
-// ensure creates a topic that is known upstream, so that local clients see it
-// before anything was sent.
-func (q *queueCounts) ensure(table *topics.Table) func(context.Context, string) (*topics.Topic, bool) {
-	return func(ctx context.Context, topic string) (*topics.Topic, bool) {
-		n, ok := q.upstream(ctx, topic)
-		if !ok {
-			return nil, false
-		}
-		t, err := table.Ensure(topics.ReadWrite(topic, n))
-		return t, err == nil
+// ensure creates a topic for a route request, so that a consumer has its queues before the first send. A tool that
+// only inspects the route creates no topic that the upstream does not know.
+func (q *queueCounts) ensure(ctx context.Context, topic string, inspecting bool) (*topics.Topic, bool) {
+	n, known := q.upstream(ctx, topic)
+	if !known && (inspecting || !lanes.Forwarded(topic) || topics.Internal(topic)) {
+		return nil, false
 	}
+	t, err := q.topics.Ensure(topics.ReadWrite(topic, cmp.Or(n, q.fallback)))
+	return t, err == nil
 }

@@ -194,7 +194,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		return nil, fmt.Errorf("open the RocketMQ input: %w", err)
 	}
 	s.engine = engine
-	door.topics, door.address, door.ensure = engine.Topics(), engine.Advertised, queues.ensure(engine.Topics())
+	door.topics, door.address, door.ensure = engine.Topics(), engine.Advertised, queues.ensure
 	if err := s.openTopics(o, sp); err != nil {
 		return nil, err
 	}

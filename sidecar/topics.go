@@ -8,9 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
+	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -88,12 +90,18 @@ func (k *topicKeeper) update(configs []protocol.TopicConfig, apply func() error)
 	return k.counts.keys.Update(configs, apply)
 }
 
-// announce is called with each topic whose route is about to be sent to a client.
-func (k *topicKeeper) announce(topic string) {
-	k.growth.fetched.Store(topic, nil)
-	if err := k.counts.keys.Announce(topic); err != nil {
-		k.log.Warn("cannot save a barrier; keys that the client moves may overtake their backlog", "topic", topic, "err", err)
+// announce returns a topic as a client may be told it, which may select queues by key from then on.
+func (k *topicKeeper) announce(name string) (*topics.Topic, bool) {
+	if lanes.Forwarded(name) {
+		if err := k.counts.keys.EndGrowth(name); err != nil {
+			k.log.Debug("cannot save that a client has the queue count; retrying at the next route request", "topic", name, "err", err)
+		}
 	}
+	topic, ok := k.counts.topics.Get(name)
+	if err := k.counts.keys.Announce(name); err != nil {
+		k.log.Warn("cannot save a barrier; keys that the client moves may overtake their backlog", "topic", name, "err", err)
+	}
+	return topic, ok
 }
 
 // barrier is the lanes' Options.Barrier.

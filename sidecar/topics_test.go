@@ -60,38 +60,28 @@ func (i *instance) setQueues(topic string, n int32) {
 	}
 }
 
-func TestTopicFirstUsedOfflineGrowsAndKeepsItsKeys(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		up := newIntermittent()
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
-		s.setQueues("chosen", 2)
-		s.must("chosen", "x")
-		home := s.must("orders", "x", "X-Sluice-Ordering-Key", "JFK").Queue // queue 15 of 16
-		up.online.Store(true)
-		await(t, "the upstream's queue count", func() bool { return s.queues("orders") == 16 })
-		if now := s.must("orders", "x", "X-Sluice-Ordering-Key", "JFK").Queue; now != home {
-			t.Errorf("the key moved from queue %d to %d", home, now)
-		}
-		if time.Sleep(time.Minute); s.queues("chosen") != 2 {
-			t.Errorf("the operator's count became %d", s.queues("chosen"))
-		}
-	})
-}
-
-func TestIdleTopicGrowsAfterARestartWhenItsRouteIsFetched(t *testing.T) {
+func TestTopicFirstUsedOfflineGrowsOnlyIfNoKeyCanMove(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		dir, up := t.TempDir(), newIntermittent()
 		s := start(t, dir, map[string]upstream.Sender{"up": up}, nil)
-		s.must("orders", "x")
-		up.online.Store(true)
-		s.drained("up", "orders")
+		s.setQueues("chosen", 2)
+		s.must("keyed", "x", "X-Sluice-Ordering-Key", "JFK")
+		if err := s.request(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "routed"}, nil).Err(); err != nil {
+			t.Fatalf("no route before the first send: %v", err)
+		}
+		want := map[string]int32{"chosen": 2, "keyed": 4, "routed": 4, "plain": 16}
+		for topic := range want {
+			s.must(topic, "x")
+		}
 		s.stop()
 		s = start(t, dir, map[string]upstream.Sender{"up": up}, nil)
-		if time.Sleep(time.Minute); s.queues("orders") != 4 {
-			t.Fatalf("the upstream was asked about a topic that nobody uses")
+		up.online.Store(true)
+		time.Sleep(time.Minute)
+		for topic, queues := range want {
+			if s.queues(topic) != queues {
+				t.Errorf("%s has %d queues, want %d", topic, s.queues(topic), queues)
+			}
 		}
-		s.request(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "orders"}, nil)
-		await(t, "the upstream's queue count", func() bool { return s.queues("orders") == 16 })
 	})
 }
 

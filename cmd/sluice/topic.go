@@ -222,6 +222,9 @@ type queueExtent struct {
 }
 
 func describeTopic(ctx context.Context, c *client.Client, topic string) (queues []queueExtent, err error) {
+	if _, err := admin.Route(ctx, c, topic); err != nil { // at a sidecar, the next request would create the topic
+		return nil, err
+	}
 	route, err := c.Route(ctx, topic)
 	if err != nil {
 		return nil, err

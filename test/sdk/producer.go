@@ -30,7 +30,11 @@ func send(e *env) {
 func sendErrors(e *env) {
 	p := e.producerOn(e.connect(), client.ProducerOptions{DefaultTopic: "-"})
 	_, err := p.Send(e.ctx, e.message("x"))
-	e.wantError("send to a missing topic", err, client.ErrTopicNotFound)
+	missing := client.ErrTopicNotFound
+	if e.target.Sidecar { // its route request creates the topic
+		missing = nil
+	}
+	e.wantError("send to a missing topic", err, missing)
 	_, err = p.Send(e.ctx, client.NewMessage("no blanks", []byte("x")))
 	e.wantError("send to an illegal topic", err, client.ErrMessage)
 

@@ -49,12 +49,41 @@ func (t *Table) Fixed(topic string) bool {
 	return r != nil && r.Fixed
 }
 
-// Grow durably raises the queue count of a topic unless it is fixed, and reports whether it did.
+// MayGrow reports whether nothing depends on a topic's queue count yet. RocketMQ clients hash keys over the count, so
+// growth would move their keys, or part them from the same keys of other inputs.
+func (t *Table) MayGrow(topic string) bool {
+	_, announced := t.announced.Load(topic)
+	r := t.rows.View().Get(topic)
+	return !announced && (r == nil || !r.Fixed && !r.Announced && len(r.Keys) == 0)
+}
+
+// EndGrowth must be called before a topic's queue count is read for a RocketMQ client. It waits for the disk at a
+// topic's first call, but not for a missing slave. After an error it holds until a restart, and the next call saves it.
+func (t *Table) EndGrowth(topic string) error {
+	r := t.rows.View().Get(topic)
+	if r != nil && (r.Fixed || r.Announced) {
+		return nil
+	}
+	t.announced.Store(topic, nil)
+	err := t.rows.ChangeUnlessSuspended(0, t.editRows(func(_ string, r *row) bool {
+		r.Announced = true
+		return true
+	}, topic))
+	if err != nil {
+		return err
+	}
+	t.resizing.Lock() // waits for a Grow that has begun
+	defer t.resizing.Unlock()
+	t.announced.Delete(topic)
+	return nil
+}
+
+// Grow durably raises the queue count of a topic if it MayGrow, and reports whether it did.
 func (t *Table) Grow(topic string, queues int32) (bool, error) {
 	t.resizing.Lock()
 	defer t.resizing.Unlock()
 	old, ok := t.o.Topics.Get(topic)
-	if !ok || old.WriteQueueNums >= queues || t.Fixed(topic) {
+	if !ok || old.WriteQueueNums >= queues || !t.MayGrow(topic) {
 		return false, nil
 	}
 	config := old.TopicConfig

@@ -45,14 +45,16 @@ type Table struct {
 
 	resizing  longlock.Mutex // serialises changes of queue counts
 	changedAt sync.Map       // topic name to the time.Time of a recent change
+	announced sync.Map       // the names of topics whose row.Announced is not saved yet
 }
 
 // A row is the state of one topic. It is immutable, slices included.
 type row struct {
-	Fixed    bool       `json:"fixed,omitempty"`  // only an operator changes the queue count
-	Queues   int32      `json:"queues,omitempty"` // the count when a key was last assigned
-	Keys     []keyGroup `json:"keys,omitempty"`
-	Barriers []barrier  `json:"barriers,omitempty"` // oldest first
+	Fixed     bool       `json:"fixed,omitempty"`     // only an operator changes the queue count
+	Announced bool       `json:"announced,omitempty"` // a RocketMQ client has got the queue count
+	Queues    int32      `json:"queues,omitempty"`    // the count when a key was last assigned
+	Keys      []keyGroup `json:"keys,omitempty"`
+	Barriers  []barrier  `json:"barriers,omitempty"` // oldest first
 
 	Origins *originQueues `json:"origins,omitempty"`
 }
@@ -157,6 +159,7 @@ func (t *Table) editRows(edit func(topic string, r *row) bool, names ...string) 
 // Forget durably removes the state of a deleted topic.
 func (t *Table) Forget(topic string) error {
 	t.changedAt.Delete(topic)
+	t.announced.Delete(topic)
 	return t.rows.Change(func(now *statefile.View[row]) (map[string]*row, error) {
 		if now.Get(topic) == nil {
 			return nil, nil

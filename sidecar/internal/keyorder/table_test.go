@@ -103,9 +103,7 @@ func TestUsedKeysStayAndNewKeysUseAllQueues(t *testing.T) {
 	f := newFixture(t)
 	before := f.assign("old", 24)
 	f.reopen()
-	if grown, err := f.Grow(topic, 16); !grown {
-		t.Fatal(err)
-	}
+	f.setQueues(16)
 	if n := distinct(f.assign("new", 200)); n != 16 {
 		t.Errorf("new keys use %d queues", n)
 	}
@@ -144,9 +142,7 @@ func TestKeysOfAStoreWithoutTheFileStay(t *testing.T) {
 		must(t, os.Remove(name))
 	}
 	f.reopen()
-	if grown, err := f.Grow(topic, 16); !grown {
-		t.Fatal(err)
-	}
+	f.setQueues(16)
 	f.reopen()
 	if highest := slices.Max(f.assign("k", 200)); highest != 3 {
 		t.Errorf("keys reach queue %d", highest)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -23,7 +24,7 @@ func (s *Driver) NewClient() (*client.Client, error) {
 
 // Probe tells whether a name server answers the sender and accepts its credentials.
 func (s *Driver) Probe(ctx context.Context) error {
-	if _, err := s.client.QueryRoute(ctx, "SLUICE_PROBE"); !errors.Is(err, client.ErrTopicNotFound) && !forward.Forbidden(err) {
+	if _, err := s.client.QueryRoute(ctx, lookup.ProbeTopic); !errors.Is(err, client.ErrTopicNotFound) && !forward.Forbidden(err) {
 		return err
 	}
 	return nil
