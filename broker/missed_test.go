@@ -351,29 +351,6 @@ func TestReportsOfAFleetAreBoundedAndShowInItsList(t *testing.T) {
 	})
 }
 
-func TestSidecarNoticesMissedMessagesAtAPullAndForADay(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		e := startWithTopic(t, func(o *Options, so *spool.Options) {
-			keepAMinute(o, so)
-			o.ForwardDelayed = true
-		})
-		e.sendTags(0, "a", "a", "a", "a")
-		e.subscribeAs("g", "*", 1)
-		e.deleteAll()
-		e.wantMissed()
-		for _, group := range []string{"g", "g", "new"} {
-			e.pullFor(group, "*", 1)
-		}
-		e.wantMissed("g has missed 3")
-		if p := e.broker.Problems()[0]; p.Severity != health.Notice {
-			t.Errorf("the problem is %+v", p)
-		}
-		e.stop() // or a day of its timers would run
-		time.Sleep(24*time.Hour + time.Second)
-		e.wantMissed()
-	})
-}
-
 func TestAnEdgeWithoutTagsDoesNotMissTheCommandsOfOthers(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e := startWithTopic(t, keepAMinute)

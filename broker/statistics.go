@@ -3,7 +3,6 @@ package broker
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
@@ -114,12 +113,6 @@ func (c *core) lagAge(store *query.Store, group string, consumed []*topics.Topic
 }
 
 func (c *core) addDeadLetters(r *brokerstats.Reading) {
-	store, letters := c.Queries().CaughtUp(), map[string]int64{}
-	for name, topic := range c.topics.View().All() {
-		if group, ok := strings.CutPrefix(name, message.DeadLetterPrefix); ok {
-			letters[group] = store.DeadLetters(topic)
-		}
-	}
-	r.GroupDeadLetters = brokerstats.Rank(letters)
+	r.GroupDeadLetters = brokerstats.Rank(c.Queries().CaughtUp().DeadLettersByGroup())
 	r.DeadLetters = r.GroupDeadLetters.Sum()
 }

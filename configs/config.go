@@ -148,7 +148,7 @@ type Store struct {
 	Segment Size `koanf:"segment" conf:"mappedFileSizeCommitLog|mapedFileSizeCommitLog,B"`
 	// Size limit of the commit log. Segments get at most a quarter of it, which must hold `max_message`. 0 means no limit.
 	MaxBytes Size `koanf:"max_bytes"`
-	// Age at which messages may be deleted. 0 disables deletion by age.
+	// Age at which messages may be deleted. A sidecar counts it from their forwarding. 0 disables deletion by age.
 	MaxAge Duration `koanf:"max_age" default:"72h" conf:"fileReservedTime,h"`
 	// Disk space to keep free, if more than the built-in reserve of about 1 %. Below it the oldest messages are deleted, then sends are rejected.
 	MinFree Size `koanf:"min_free"`

@@ -214,6 +214,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.openDevices(o, sp); err != nil {
 		return nil, err
 	}
+	sp.KeepFor(s.unread)
 	s.openStatus(o, sp)
 	s.openHTTP(o)
 	return s, nil

@@ -24,7 +24,8 @@ func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
 		Downlinks:   s.downlinks.Status,
 		Health:      o.Health.Roles(health.Process, healthRole),
 
-		Unacknowledged: s.engine.Queries().UnacknowledgedByGroup,
+		Unacknowledged:   s.engine.Queries().UnacknowledgedByGroup,
+		GroupDeadLetters: s.engine.Queries().DeadLettersByGroup,
 	}
 	s.unregister = o.Health.Add(healthRole, sp, s.engine, s.lanes, &s.rings, s.checkpoints, s.edge.Clones())
 	if o.Replication != nil {

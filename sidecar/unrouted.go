@@ -1,11 +1,9 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"maps"
-	"path"
 	"slices"
 	"sync"
 
@@ -68,12 +66,7 @@ func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
 
 // local reports whether the settings show that a topic is meant for consumers on this host.
 func (s Settings) local(topic, edge string) bool {
-	for _, d := range s.downlinks(edge) {
-		if matched, _ := path.Match(cmp.Or(d.To, d.From), topic); matched {
-			return true
-		}
-	}
-	return len(s.Lanes) == 0 || topic == s.DeadLetters.NoticeTopic
+	return receives(s.downlinks(edge), topic) || len(s.Lanes) == 0 || topic == s.DeadLetters.NoticeTopic
 }
 
 // logNew logs each unrouted topic once. Calls must not overlap.

@@ -73,7 +73,10 @@ func (e *edge) lifeOfCompressedFiles(hook func(faultfs.Op) *faultfs.Fault) {
 	}
 	e.pass("events", 0)
 	pass()
+	e.endKeepTime()
+	pass()
 	e.restart()
+	e.endKeepTime()
 	e.retain() // the start finds a file whose removal has failed
 	if e.s.Stats().HeldBytes > 0 || e.barsEarlierVersions() {
 		e.t.Fatal("earlier versions cannot open the drained store")

@@ -65,7 +65,7 @@ type Options struct {
 	FlushInterval time.Duration
 	// MaxBytes bounds the commit log's files and those of held records together; 0 sets no bound.
 	MaxBytes int64
-	// MaxAge is the age from which messages may be deleted (72 h).
+	// MaxAge is the age from which messages may be deleted (72 h). With KeepUnread it begins when the cursors pass them.
 	MaxAge time.Duration
 	// TopicMaxAge (may be nil) tells from which age on the messages of a topic are
 	// not to be read any more; ok is false for topics without a limit of their own.

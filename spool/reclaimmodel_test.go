@@ -25,6 +25,7 @@ type edge struct {
 	s      *Spool
 	sent   map[string][]string // bodies by offset
 	passed map[string]int64
+	unread []Unread // of local consumers
 }
 
 func newEdge(t *testing.T, segments int64, packed bool) *edge {
@@ -34,6 +35,7 @@ func newEdge(t *testing.T, segments int64, packed bool) *edge {
 		o.SegmentBytes, o.MaxBytes, o.Index = 16<<10, segments*16<<10, index.Geometry{}
 		o.KeepUnread, o.PackQueues = true, packed
 	})
+	e.s.KeepFor(e.consumers)
 	e.ffs.SetFree(500e9)
 	e.s.dir.HasBallast.Store(true) // two megabytes to copy at every power cut
 	t.Cleanup(func() { _ = e.s.Close() })
@@ -93,6 +95,12 @@ func (e *edge) outage(segments int) {
 
 func (e *edge) retain() { e.s.retention.Pass(e.t.Context()) }
 
+// endKeepTime lets forwarded messages expire at once, until the next start.
+func (e *edge) endKeepTime() {
+	e.must(e.s.SetRetention(Retention{MaxAge: 1}))
+	e.s.retention.NoteEnd()
+}
+
 // restart stops properly, removes files, and opens the store again.
 func (e *edge) restart(remove ...string) {
 	e.t.Helper()
@@ -103,8 +111,15 @@ func (e *edge) restart(remove ...string) {
 			e.must(e.ffs.RemoveAll(path))
 		}
 	}
-	e.s = mustOpen(e.t, e.o)
+	e.open()
 }
+
+func (e *edge) open() {
+	e.s = mustOpen(e.t, e.o)
+	e.s.KeepFor(e.consumers)
+}
+
+func (e *edge) consumers() []Unread { return e.unread }
 
 // check demands that s has what is held, that no queue has a hole, and that nothing is called lost.
 func (e *edge) check(s *Spool, when string) {
@@ -119,6 +134,11 @@ func (e *edge) check(s *Spool, when string) {
 			if got[at] != sent[at] {
 				e.t.Fatalf("%s: %s [%d, %d) has %.20q at %d", when, topic, q.Min(), q.Max(), got[at], at)
 			}
+		}
+	}
+	for _, u := range e.unread {
+		if oldest := s.Queue(u.Topic, 0).Min(); u.Rank > 0 && oldest > u.From {
+			e.t.Fatalf("%s: %s begins at %d, and is unread from %d", when, u.Topic, oldest, u.From)
 		}
 	}
 	if losses := s.Losses(); len(losses) > 0 {
@@ -169,6 +189,7 @@ func (e *edge) checkCut(seed uint64, when string) {
 	o.FS = ffs
 	s := mustOpenLikeExport(e.t, o)
 	defer s.Close()
+	s.KeepFor(e.consumers)
 	e.check(s, when)
 	s.dir.HasBallast.Store(true)
 	s.retention.Pass(e.t.Context())
@@ -185,6 +206,7 @@ func (e *edge) lifeOfHeldFiles(hook func(faultfs.Op) *faultfs.Fault) {
 		e.retain()
 		e.check(e.s, "after a round")
 	}
+	e.unread = []Unread{{Topic: "local", Rank: 1}}
 	e.outage(3)
 	for i := range 4 {
 		if e.outage(1); i == 3 {
@@ -197,6 +219,8 @@ func (e *edge) lifeOfHeldFiles(hook func(faultfs.Op) *faultfs.Fault) {
 	}
 	e.pass("events", 0)
 	e.pass("telemetry", 0)
+	e.unread = nil
+	e.endKeepTime()
 	round()
 	if files := e.s.log.Retained().Files(); len(files) > 0 {
 		e.t.Fatalf("nothing is held, and there are %v", files)
@@ -287,9 +311,12 @@ func (e *edge) randomStep(rng *rand.Rand, when string) {
 		e.restart("queues/units")
 	case op < 912:
 		e.must(e.s.Close())
-		e.s = mustOpen(e.t, e.o)
+		e.open()
 	case op < 917:
 		e.checkCut(rng.Uint64(), when)
+	case op < 922: // a consumer reads some more, and stops again
+		topic := []string{"telemetry", "local"}[op%2]
+		e.unread = []Unread{{Topic: topic, From: int64(rng.IntN(len(e.sent[topic]) + 1))}}
 	}
 	e.s.dir.HasBallast.Store(true)
 	e.retain()

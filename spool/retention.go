@@ -52,6 +52,14 @@ type Holder func(before int64) error
 // HoldBy adds a Holder.
 func (s *Spool) HoldBy(h Holder) { s.retention.AddHook(retention.Hook(h)) }
 
+// Unread says from which offset on a local consumer has not read a queue.
+type Unread = retention.Unread
+
+// KeepFor sets the only function that tells a spool with KeepUnread what its local consumers have not read. MaxAge does
+// not delete those messages, and a lack of space only after all others that no cursor retains. The function must not
+// read messages, append, or wait for a save.
+func (s *Spool) KeepFor(consumers func() []Unread) { s.retention.KeepFor(consumers) }
+
 // WatchDeletions sets the only function that is told that a queue loses the messages before an offset. The call comes
 // before any read skips one of them, and while the queue still has their tags. Their segment is deleted without waiting
 // for it. Calls may repeat and overlap. The function must not read messages, append, or wait for a save.

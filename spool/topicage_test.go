@@ -17,17 +17,16 @@ func testTopicMaxAge(t *testing.T) {
 		o.TopicMaxAge = func(topic string) (time.Duration, bool) { return time.Hour, topic == "short" }
 		s := mustOpen(t, o)
 		short, long := s.Queue("short", 0), s.Queue("long", 0)
-		for range 10 {
+		c, err := s.Cursor("c", short, 0)
+		must(t, err)
+		for i := range int64(10) {
 			put(t, s, short, "m")
 			put(t, s, long, "m")
+			c.Advance(min(i+1, 3))
+			must(t, s.queues.DispatchAll())
+			must(t, s.queues.Cursors().Save())
 			s.retention.NoteEnd()
 			time.Sleep(time.Hour - time.Millisecond)
-		}
-		if err := s.queues.DispatchAll(); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := s.Cursor("c", short, 3); err != nil {
-			t.Fatal(err)
 		}
 		woken := false
 		short.Watch(short.Max(), &Watch{Grown: func() { woken = true }})

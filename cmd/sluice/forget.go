@@ -31,7 +31,7 @@ as a gap. If you configure an upstream with the same name later, it starts at th
 		if err := detachReplica(args[0], cmd.ErrOrStderr()); err != nil {
 			return err
 		}
-		store, err := spool.Open(spool.Options{Dir: args[0], KeepUnread: true})
+		store, err := spool.Open(spool.Options{Dir: args[0], KeepUnread: true, MaxAge: noAge})
 		if err != nil {
 			return err
 		}

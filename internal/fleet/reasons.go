@@ -55,6 +55,7 @@ var reasons = []Problem{
 	{"messages-lost", Failing, "Has a damaged store", "Check the edge's disk, then run 'sluice status dismiss --edge ID'."},
 	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status --edge ID' says whether they can be replayed."},
 	{"downlink-gap", Failing, "May have missed commands", "'sluice status --edge ID' says why. Send again what it still needs, then run 'sluice status dismiss --edge ID'."},
+	{"messages-missed", Failing, "Deleted messages that a local consumer had not read", "'sluice status --edge ID' names the consumer group. Send again what it still needs, then run 'sluice status dismiss --edge ID'."},
 	{codeDenied, Failing, "Has no right to", "Grant it with 'sluice edge update'."},
 	{"store-replaced", Failing, "Began with an empty store on a known host", "Check that its data disk is mounted. If the old store is gone, run 'sluice status dismiss --edge ID'."},
 	{"store-hidden", Failing, "Has run without its data disk, and may have left messages in another store", "Let the store beneath the mount point drain, then run 'sluice status dismiss --edge ID'."},
@@ -106,6 +107,7 @@ var reasons = []Problem{
 	{codeRevoked, Warning, "Is revoked", "Let it in again with 'sluice edge admit'; or save its undelivered messages, and run 'sluice edge forget'."},
 
 	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},
+	{"group-dead-letters", Notice, "A local consumer group has dead letters", askEdge},
 	{codeLimited, Notice, "Is limited to its rate", "If its messages must not wait, raise the rate with 'sluice edge update --rate'."},
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget with 'sluice edge apply FILE --edges ID' if its messages must not wait."},
 	{codeAwaited, Notice, "Has joined or was admitted, but has not reported here", "Start its sidecar, unless it reports to another broker."},

@@ -29,7 +29,7 @@ func TestTriagePutsTheMostUrgentEdgeFirst(t *testing.T) {
 		{Edge{State: Quiet, Revoked: true}, "Is revoked"},
 		// These need no attention, and keep the order of their ids.
 		{Edge{State: Unreported, Figures: &full, LossAge: incidentShown}, ""},
-		{online(Figures{Status: "ok", Problem: "messages-missed", BudgetLow: true}), "Less than a tenth of its daily budget is left; Reports messages-missed"},
+		{online(Figures{Status: "ok", Problem: "subscriptions-differ", BudgetLow: true}), "Less than a tenth of its daily budget is left; Reports subscriptions-differ"},
 		{online(Figures{Status: "degraded", Problem: "starting"}), "Is starting"},
 	}
 	const urgent = 12

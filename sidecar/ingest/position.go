@@ -61,6 +61,9 @@ func (p *Path) Resume(topic, group string, seen Position) (Position, error) {
 	}
 	table, at := p.o.Engine.Offsets(), make(Position, len(end))
 	for queue := range int32(len(end)) {
+		if group != "" { // the spool keeps messages for a group that has an offset
+			table.Advance(topic, group, queue, -1, p.o.Spool.Queue(topic, queue).Min())
+		}
 		offset, _ := table.Query(topic, group, queue)
 		switch {
 		case table.ResetWaits(topic, group, queue):

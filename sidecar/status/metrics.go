@@ -40,6 +40,7 @@ func (r *Report) collect(s series) {
 	s.delayed(r.Delayed)
 	s.undelivered(r.Remaining())
 	s.doors(r)
+	brokerstats.CollectDeadLetters(s.Series, brokerstats.Ranking(r.groupLetters))
 	brokerstats.CollectUnacknowledged(s.Series, brokerstats.Rank(ask(r.unacknowledged)))
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)

@@ -53,6 +53,8 @@ type Sources struct {
 	Replication func() replica.Status
 	// Unacknowledged counts popped messages by consumer group.
 	Unacknowledged func() map[string]int64
+	// GroupDeadLetters counts the messages that local consumer groups have failed to consume.
+	GroupDeadLetters func() map[string]int64
 	// Health has the problems that parts report themselves. Default: those of Spool and Lanes.
 	Health health.Part
 }
@@ -196,13 +198,14 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 	addLanes(r)
 	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason
 	r.addDelayed(delayed)
+	r.groupLetters = rankGroups(ask(m.from.GroupDeadLetters))
 	if m.from.Policy != nil {
 		r.FullIn = r.untilFull(m.from.Policy)
 	}
 	if r.forwards() {
 		r.Undelivered = new(r.countUndelivered(upcoming, st.MaxOffset > min(dispatched, st.DispatchedOffset)))
 	}
-	parts := []health.Part{store.Health, table, r.DeadLetters, r.Health, unroutedNames}
+	parts := []health.Part{store.Health, table, r.DeadLetters, r.Health, unroutedNames, r.groupLetters}
 	for _, input := range r.Doors {
 		parts = append(parts, input)
 	}

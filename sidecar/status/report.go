@@ -68,6 +68,7 @@ type Report struct {
 
 	Replication *replica.Status `json:"replication,omitempty"` // nil without replication
 
+	groupLetters   groupDeadLetters
 	unacknowledged func() map[string]int64 // called only for metrics, so that probes do not read all offsets
 }
 

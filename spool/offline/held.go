@@ -7,10 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sort"
+	"slices"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/held"
+	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -117,17 +118,29 @@ func (s *Store) walkHeld(w *visitor) (stoppedAt int64, err error) {
 }
 
 // addHeld lets a queue, which begins with the log, begin with its held records, as recovery
-// does: at its least cursor, or else where they are. Its units begin at first.
+// does: after the last deleted one, or earlier at its least cursor. Its units begin at first.
 func (s *Store) addHeld(q *Queue, first int64) {
 	if s.held.floors == nil {
 		return
 	}
 	if floor, ok := s.held.floors[q.Name()]; ok {
 		q.min = min(q.min, max(first, floor))
-		return
 	}
-	q.min = first + int64(sort.Search(int(q.min-first), func(i int) bool {
-		u, err := q.unit(first + int64(i))
-		return err == nil && !u.Gap() && s.withHeldRecord(u.LogOffset, func(*message.View) {}) == nil
-	}))
+	start := commitlog.QueueStart{
+		First: first, At: q.min,
+		LogOffset: func(at int64) int64 {
+			u, _ := q.unit(at) // damage is for verify to find
+			return u.LogOffset
+		},
+		Exists: func(at int64) bool {
+			u, err := q.unit(at)
+			return err == nil && !u.Gap() && s.withHeldRecord(u.LogOffset, func(*message.View) {}) == nil
+		},
+	}
+	for _, f := range slices.Backward(s.held.names) {
+		if final := start.Extend(f); final {
+			break
+		}
+	}
+	q.min = start.At
 }

@@ -12,6 +12,7 @@ import (
 
 func fillDisk(st step) {
 	st.causes.add(fullDisk)
+	st.removeLaggard()
 	release := st.victim().disk.FS.Fill()
 	st.sleep(st.hold)
 	release()

@@ -57,6 +57,7 @@ type site struct {
 	sdk       *client.Client
 	producer  *client.Producer
 	consumer  *consumer
+	laggard   laggard
 	sending   sync.RWMutex // producers hold it for reading, so a writer pauses them
 	filling   sync.Mutex   // serializes sendBulk
 }

@@ -48,6 +48,7 @@ var checks = []struct {
 	{"true states of commands", (*soak).statesTrue},
 	{"resources within their limits", (*soak).bounded},
 	{"the consumers", (*soak).caughtUp},
+	{"deletions in the right order", (*soak).deletedInOrder},
 }
 
 func TestSoak(t *testing.T) {

@@ -17,9 +17,13 @@ type status struct {
 	Roles       []string
 	Health      []health.Problem
 	Undelivered struct{ Total int64 }
-	Upstreams   []upstreamStatus
-	Sidecar     replicaStatus `json:"replication"`
-	Broker      replicaStatus `json:"broker_replication"`
+	Spool       struct {
+		Bytes    int64
+		MaxBytes int64 `json:"max_bytes"`
+	}
+	Upstreams []upstreamStatus
+	Sidecar   replicaStatus `json:"replication"`
+	Broker    replicaStatus `json:"broker_replication"`
 }
 
 type upstreamStatus struct {

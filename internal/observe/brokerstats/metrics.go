@@ -24,7 +24,7 @@ func (r *Reading) Collect(s metrics.Series) {
 	r.TopicMessagesOut.collect(s, "topic", "topic_messages_out_total", "Messages delivered from the topic, to all groups.")
 	r.GroupMessagesOut.collect(s, "group", "group_messages_out_total", "Messages delivered to the group.")
 	r.GroupLag.collect(s, "group", "group_lag_messages", "Stored messages after the group's committed offsets.")
-	r.GroupDeadLetters.collect(s, "group", "group_dead_letter_messages", "Messages in the group's dead-letter topic, from the first that has not been redelivered.")
+	CollectDeadLetters(s, r.GroupDeadLetters)
 	CollectUnacknowledged(s, r.GroupUnacknowledged)
 	for group, n := range r.Consumers {
 		s.With("group", group).Count("group_consumers", int64(n), "Connected consumers of the group.")
@@ -32,6 +32,11 @@ func (r *Reading) Collect(s metrics.Series) {
 	for group, age := range r.LagAge {
 		s.With("group", group).Put("group_lag_age_seconds", age.Seconds(), "Age of the oldest unconsumed message in the group's 16 queues with the most lag.")
 	}
+}
+
+// CollectDeadLetters writes the dead letters of a broker's or a sidecar's groups.
+func CollectDeadLetters(s metrics.Series, groups Ranking) {
+	groups.collect(s, "group", "group_dead_letter_messages", "Messages in the group's dead-letter topic, from the first that has not been redelivered.")
 }
 
 // CollectUnacknowledged writes the unacknowledged messages of a broker's or a sidecar's groups.

@@ -21,17 +21,22 @@ func (t *Table) deleted(topic string, queue int32, before int64) {
 // sweep counts the deleted messages that the watcher has not: those from before Open, those that were in flight, and
 // those of groups that have only offsets, from a reset, a slave or an older release.
 func (t *Table) sweep() {
-	for group, topics := range t.o.Offsets.TopicsByGroup() {
-		for _, topic := range topics {
-			t.Subscribe(topic, group)
-		}
-	}
+	t.subscribeCommitted()
 	for _, topic := range t.topics() {
 		subs := t.subscribers(topic)
 		for id := range t.queueCount(topic) {
 			if q := t.o.Spool.LookupQueue([]byte(topic), id); q != nil && q.Min() > 0 {
 				t.count(subs, id, q.Min(), true)
 			}
+		}
+	}
+}
+
+// subscribeCommitted subscribes each group to the topics in which it has offsets.
+func (t *Table) subscribeCommitted() {
+	for group, topics := range t.o.Offsets.TopicsByGroup() {
+		for _, topic := range topics {
+			t.Subscribe(topic, group)
 		}
 	}
 }
@@ -78,7 +83,7 @@ func (s *Subscription) unread(queue int32, before int64) *miss {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	from := s.positionLocked(queue)
-	if from >= before || s.record.Broadcast {
+	if from >= before || s.record.Broadcast || s.hasCursor(queue) {
 		s.setCountedLocked(queue, before)
 		return nil
 	}

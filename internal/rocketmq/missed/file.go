@@ -80,11 +80,7 @@ func (s *Subscription) changedLocked() {
 	s.table.markLocked(s.key)
 }
 
-func (t *Table) markLocked(k key) {
-	if !t.o.Sidecar {
-		t.unsaved[k] = true
-	}
-}
+func (t *Table) markLocked(k key) { t.unsaved[k] = true }
 
 // write is the saver's function.
 func (t *Table) write() error {

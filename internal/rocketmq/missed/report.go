@@ -5,29 +5,20 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
-var (
-	missedAtBroker = health.Kind{Code: "messages-missed", Severity: health.Degraded, Leftover: true,
-		Fix: "Send them again if they are needed, and keep messages longer or delete the group if it is unused; then run 'sluice status dismiss'."}
-	missedAtSidecar = health.Kind{Code: missedAtBroker.Code, Severity: health.Notice,
-		Fix: "Keep messages longer, or name the group in its stream's retain_for."}
-)
+var messagesMissed = health.Kind{Code: "messages-missed", Severity: health.Degraded, Leftover: true,
+	Fix: "Send them again if they are needed, and raise the store's limits or delete the group if it is unused; then run 'sluice status dismiss'."}
 
-const (
-	noticeFor = 24 * time.Hour // how long a sidecar lists a report
-	maxListed = 100            // reports; one more problem sums up the others
-)
+const maxListed = 100 // reports; one more problem sums up the others
 
 // A report is a copy of a subscription's count, which the status reads without a pass over all subscriptions.
 type report struct {
 	key
 	messages int64
 	inexact  bool
-	at       time.Time
 }
 
 // AddUnacknowledged counts popped messages that are due for a retry, but have been deleted.
@@ -42,14 +33,16 @@ func (s *Subscription) AddUnacknowledged(messages int64) {
 	s.table.saver.Soon()
 }
 
-// missedLocked adds to the report, unless one has been dismissed and the group has not come back since.
+// abandoned reports whether a report has been dismissed, and the group has not come back since.
+func (r *record) abandoned() bool { return r.Away && r.Missed == 0 }
+
+// missedLocked adds to the report, unless the group is abandoned.
 func (s *Subscription) missedLocked(messages int64, inexact bool) {
 	r, t := &s.record, s.table
-	if r.Away && r.Missed == 0 {
+	if r.abandoned() {
 		return
 	}
-	if !t.isReported(s.key) {
-		r.Missed, r.Inexact = 0, false // a notice may have expired
+	if r.Missed == 0 {
 		t.o.Logger.Warn("messages were deleted before a group read them; the status counts further ones",
 			"group", s.key.group, "topic", s.key.topic, "messages", messages)
 	}
@@ -65,19 +58,10 @@ func (s *Subscription) publishLocked() {
 	switch {
 	case t.byTopic[s.key.topic][s.key.group] != s: // it has been forgotten
 	case s.record.Missed > 0:
-		t.reports[s.key] = report{s.key, s.record.Missed, s.record.Inexact, time.Now()}
+		t.reports[s.key] = report{s.key, s.record.Missed, s.record.Inexact}
 	default:
 		delete(t.reports, s.key)
 	}
-}
-
-func (t *Table) expired(r report) bool { return t.o.Sidecar && time.Since(r.at) > noticeFor }
-
-func (t *Table) isReported(k key) bool {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	r, ok := t.reports[k]
-	return ok && !t.expired(r)
 }
 
 // list returns the reports, the largest first.
@@ -85,7 +69,6 @@ func (t *Table) list() []report {
 	t.mu.RLock()
 	all := slices.Collect(maps.Values(t.reports))
 	t.mu.RUnlock()
-	all = slices.DeleteFunc(all, t.expired)
 	slices.SortFunc(all, func(a, b report) int {
 		return cmp.Or(cmp.Compare(b.messages, a.messages), cmp.Compare(a.group, b.group), cmp.Compare(a.topic, b.topic))
 	})
@@ -103,10 +86,6 @@ func (t *Table) ByGroup() map[string]int64 {
 
 // Problems implements health.Part. The subject of a problem is the group.
 func (t *Table) Problems() []health.Problem {
-	kind := missedAtBroker
-	if t.o.Sidecar {
-		kind = missedAtSidecar
-	}
 	const gone = "messages of %s, which were deleted before it read them"
 	var found health.List
 	var unlisted int64
@@ -116,13 +95,13 @@ func (t *Table) Problems() []health.Problem {
 		case i >= maxListed:
 			unlisted += r.messages
 		case r.inexact:
-			found.Addf(kind, r.group, "group %s may have missed %d "+gone+"; that includes any that its filter would have skipped", r.group, r.messages, r.topic)
+			found.Addf(messagesMissed, r.group, "group %s may have missed %d "+gone+"; that includes any that its filter would have skipped", r.group, r.messages, r.topic)
 		default:
-			found.Addf(kind, r.group, "group %s has missed %d "+gone, r.group, r.messages, r.topic)
+			found.Addf(messagesMissed, r.group, "group %s has missed %d "+gone, r.group, r.messages, r.topic)
 		}
 	}
 	if unlisted > 0 {
-		found.Addf(kind, "", "%d more subscriptions have missed up to %d messages; the log names their groups and topics", len(all)-maxListed, unlisted)
+		found.Addf(messagesMissed, "", "%d more subscriptions have missed up to %d messages; the log names their groups and topics", len(all)-maxListed, unlisted)
 	}
 	return found
 }

@@ -1,4 +1,4 @@
-// Package missed reports the messages that a broker deletes before a consumer group has read them.
+// Package missed reports the messages that a broker or a sidecar deletes before a consumer group has read them.
 //
 // A Table has a Subscription for each group and topic, with the group's filter. When a queue loses messages, it
 // counts for each subscription those after the group's position that the filter accepts.
@@ -48,7 +48,7 @@ type Addressing interface {
 	AddressOf(topic, group string) (tag string)
 }
 
-// Options configure a Table. All but Sidecar are required.
+// Options configure a Table. All but RetainedFrom are required.
 type Options struct {
 	FS      segment.FS
 	Path    string
@@ -58,9 +58,9 @@ type Options struct {
 	Offsets *offsets.Table
 	Edges   Addressing
 	Logger  *slog.Logger
-	// Sidecar is for a store that owes its groups nothing unless a stream names them. The table then has no file,
-	// counts only when a pull asks for deleted messages, and reports that as a notice for a day.
-	Sidecar bool
+	// RetainedFrom returns the position of a cursor that retains a queue for a group, if it has one. The cursor's
+	// owner reports what it drops.
+	RetainedFrom func(group string, q *spool.Queue) (int64, bool)
 }
 
 // A Table holds the subscriptions of one broker. It is safe for concurrent use.
@@ -91,9 +91,6 @@ func Open(o Options) (*Table, error) {
 		Save: t.write, Delay: saveDelay, Interval: saveInterval, Retry: saveRetry,
 		Logger: o.Logger, Subject: "the reports of missed messages", Effect: "retrying",
 	})
-	if o.Sidecar {
-		return t, nil
-	}
 	if err := t.load(); err != nil {
 		return nil, err
 	}
@@ -104,9 +101,6 @@ func Open(o Options) (*Table, error) {
 
 // Run saves the table, and sweeps it after deletions, until ctx ends.
 func (t *Table) Run(ctx context.Context) {
-	if t.o.Sidecar {
-		return
-	}
 	var saving sync.WaitGroup
 	defer saving.Wait()
 	saving.Go(func() { _ = t.saver.Run(ctx) }) // it logs a failure, and the next Open counts again

@@ -191,6 +191,18 @@ func (s *Store) DeadLetters(topic *topics.Topic) (messages int64) {
 	return messages
 }
 
+// DeadLettersByGroup returns DeadLetters for each group that has such a topic. It does not wait for dispatch.
+func (s *Store) DeadLettersByGroup() map[string]int64 {
+	pass, letters := *s, map[string]int64{}
+	pass.caughtUp = true
+	for name, topic := range s.Topics.View().All() {
+		if group, ok := strings.CutPrefix(name, message.DeadLetterPrefix); ok {
+			letters[group] = pass.DeadLetters(topic)
+		}
+	}
+	return letters
+}
+
 // IsSystemTopic reports whether a topic is the broker's own, or a group's retry or dead-letter topic.
 func IsSystemTopic(t *topics.Topic) bool {
 	return t.System || strings.HasPrefix(t.Name, message.RetryPrefix) || strings.HasPrefix(t.Name, message.DeadLetterPrefix)

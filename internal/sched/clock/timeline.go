@@ -39,12 +39,23 @@ type TimelineState struct {
 // before the log grows, or a later start would take the new records for old ones.
 func NewTimeline(c *Clock, saved TimelineState, logEnd int64) (l *Timeline, shortened bool) {
 	l = &Timeline{watch: NewStopwatch(c, saved.State), marks: slices.Clone(saved.Marks)}
-	i := l.after(logEnd)
-	if i == len(l.marks) {
-		return l, false
+	return l, l.Forget(logEnd)
+}
+
+// Forget makes the records from a log offset on new again, until the next mark. It reports whether any had an age.
+func (l *Timeline) Forget(from int64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	i := l.after(from)
+	switch {
+	case i == len(l.marks):
+		return false
+	case i > 0 && l.marks[i-1].End == from:
+		l.marks = l.marks[:i]
+	default:
+		l.marks[i].End, l.marks = from, l.marks[:i+1]
 	}
-	l.marks[i].End, l.marks = logEnd, l.marks[:i+1]
-	return l, true
+	return true
 }
 
 // after returns the index of the first mark that the record at a log offset is before.

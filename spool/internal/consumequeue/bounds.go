@@ -7,24 +7,25 @@ import (
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 )
 
-// RaiseMins makes every queue start at its first record at or after logOffset, or earlier at its lowest
-// cursor if there are records before logOffset. It frees the entries below and moves overtaken cursors.
-// releasing, which may be nil, is called before a queue loses entries. It returns the first error.
-func (s *Store) RaiseMins(logOffset int64, releasing func(q *Queue, below int64)) (first error) {
-	var floors map[*Queue]int64
-	if s.log.Begin() < logOffset {
-		floors = s.cursors.Floors()
-	}
+// A Deletion is a range of the log whose records go, except those at or after their queue's floor.
+type Deletion struct {
+	From, To int64
+	Floors   map[*Queue]int64
+}
+
+// RaiseMins makes every queue start after the last record that it loses. It frees the entries below and moves
+// overtaken cursors. releasing, which may be nil, is called before a queue loses entries. It returns the first error.
+func (s *Store) RaiseMins(d Deletion, releasing func(q *Queue, below int64)) (first error) {
 	for _, q := range s.All() {
 		deletions, was := q.Deletions(), q.StoredMin()
 		if was == q.Max() {
 			continue
 		}
-		to, err := s.FirstAtOrAfter(q, was, logOffset)
-		if floor, ok := floors[q]; ok {
+		to, err := s.FirstAtOrAfter(q, was, d.To)
+		if floor, ok := d.Floors[q]; ok {
 			to = min(to, max(floor, was))
 		}
-		if err == nil && to != was {
+		if err == nil && to != was && !s.liesBefore(q, to-1, d.From) {
 			s.Deletions.Announce(q, to)
 			if releasing != nil {
 				releasing(q, to)
@@ -40,6 +41,15 @@ func (s *Store) RaiseMins(logOffset int64, releasing func(q *Queue, below int64)
 	return first
 }
 
+// liesBefore reports whether a message is known to be before a log offset.
+func (s *Store) liesBefore(q *Queue, at, logOffset int64) bool {
+	if logOffset <= s.log.Begin() {
+		return false
+	}
+	e, err := s.EntryAt(q, at)
+	return err == nil && e.LogOffset < logOffset
+}
+
 // raiseMin sets a queue's minimum, unless the topic was deleted since the offset was computed.
 func (s *Store) raiseMin(q *Queue, to, deletions int64) error {
 	s.mu.Lock()
@@ -53,14 +63,14 @@ func (s *Store) raiseMin(q *Queue, to, deletions int64) error {
 	return s.files().release(q, was)
 }
 
-// UpdateMins follows the deletion of segments: it raises the minimum offsets as RaiseMins does, and
-// drops the tombstones whose records have left the log.
+// UpdateMins follows the deletion of segments: it raises the minimum offsets to the store's first record, and
+// drops the tombstones whose records have left the log. A deletion after that record needs RaiseMins beforehand.
 func (s *Store) UpdateMins(releasing func(q *Queue, below int64)) error {
 	base := s.log.Base()
 	if s.minsBase.Load() == base {
 		return nil
 	}
-	err := s.RaiseMins(s.log.CompleteFrom(), releasing)
+	err := s.RaiseMins(Deletion{To: s.log.Begin()}, releasing)
 	s.forgetTombstones()
 	if err == nil {
 		s.minsBase.Store(base)

@@ -198,6 +198,13 @@ func (set *CursorSet) addPlaceholder(q *Queue, name string, at int64, until time
 	set.placeholders[q], set.placeholdersEnd = newCursor(name, q, 0, at, at), until
 }
 
+// DropPlaceholder ends the wait for a queue's lost cursors.
+func (set *CursorSet) DropPlaceholder(q *Queue) {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	delete(set.placeholders, q)
+}
+
 // skipDeleted moves the cursors that retention has overtaken. That happens only where cursors do not retain messages.
 func (set *CursorSet) skipDeleted() {
 	for _, c := range set.All() {

@@ -32,8 +32,9 @@ type dispatcher struct {
 	storeTime int64    // of the newest dispatched record, ms
 	summaries commitlog.SummaryReader
 
-	rebuilding bool            // recovery is replaying the whole log into empty queues
-	started    map[*Queue]bool // queues whose first message recovery has found; nil afterwards
+	rebuilding bool             // recovery is replaying the whole log into empty queues
+	floors     map[*Queue]int64 // of the saved cursors, while retained records are rebuilt
+	started    map[*Queue]bool  // queues whose first message recovery has found; nil afterwards
 }
 
 // RunDispatch follows the log until ctx ends. It counts and skips unreadable records, and retries failed writes.
@@ -218,11 +219,16 @@ func (s *Store) skipTo(q *Queue, at, logOffset int64) bool {
 	case at-next > maxGap:
 		return s.rejectOffset(q, at, logOffset)
 	}
-	// Retention has released these messages: a follower does not know the cursors, and a light queue's
-	// records may have been retained for other queues.
-	if d.rebuilding && (s.follower() || message.IsLightQueue(q.Topic())) && s.endsInRetained(q) {
-		s.addGaps(q, at-next, min(logOffset, s.log.CompleteFrom()-1))
-		return true
+	if d.rebuilding && s.endsInRetained(q) { // retention may have deleted what no cursor retains
+		deleted := at
+		if floor, ok := d.floors[q]; ok {
+			deleted = min(max(floor, next), at)
+		}
+		s.addGaps(q, deleted-next, min(logOffset, s.log.CompleteFrom()-1))
+		if deleted == at {
+			return true
+		}
+		next = deleted
 	}
 	s.gaps.Add(at - next)
 	s.logger.Error("messages missing from queue", "topic", q.Topic(), "queue", q.id, "from", next, "to", at)

@@ -3,7 +3,6 @@ package consumequeue
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -136,8 +135,7 @@ func (r *replay) Publish() error {
 	return nil
 }
 
-// replayRetained starts a rebuild with the retained records. It omits those that all cursors have
-// passed, because the messages after them may be gone and would count as lost.
+// replayRetained starts a rebuild with the retained records.
 func (r *replay) replayRetained() error {
 	s := r.store
 	files := s.log.Retained().Files()
@@ -145,11 +143,11 @@ func (r *replay) replayRetained() error {
 		return nil
 	}
 	r.oldEnds = make(map[*Queue]int64)
-	floors := s.savedFloors()
+	s.dispatcher.floors = s.savedFloors()
 	for _, f := range files {
 		err := s.log.Reader.ScanRetained(f, f.From, func(v *message.View) bool {
 			s.eachPlace(v, func(q *Queue, at int64) {
-				if v.PhysicalOffset() < s.log.Base() && at >= floors[q] {
+				if v.PhysicalOffset() < s.log.Base() {
 					r.oldEnds[q] = max(r.oldEnds[q], q.Max())
 					s.addEntry(q, at, s.entryOf(v))
 				}
@@ -188,7 +186,7 @@ func (r *replay) finish(log commitlog.Recovered) error {
 	if err := r.restoreEnds(); err != nil {
 		return err
 	}
-	d.rebuilding, d.started, d.buffers, d.storeTime = false, nil, nil, log.StoreTime
+	d.rebuilding, d.floors, d.started, d.buffers, d.storeTime = false, nil, nil, nil, log.StoreTime
 	if log.End < log.From {
 		if err := s.cutQueues(log.End); err != nil {
 			return err
@@ -264,44 +262,4 @@ func (s *Store) loadMin(q *Queue, from int64) error {
 	at, err := s.FirstAtOrAfter(q, from, s.log.Begin())
 	q.min.Store(at)
 	return err
-}
-
-// placeholderLifetime is how long after Open retained records without a cursor are kept.
-const placeholderLifetime = 10 * time.Minute
-
-// boundRetained makes the queues with retained records start at their cursors, which were not known
-// when the queues were loaded. A queue without a cursor gets a placeholder: the cursors may have been
-// lost, and their readers need time to create new ones.
-func (s *Store) boundRetained() {
-	if len(s.log.Retained().Files()) == 0 {
-		return
-	}
-	floors, complete := s.cursors.Floors(), s.log.CompleteFrom()
-	for _, q := range s.All() {
-		if _, ok := floors[q]; ok {
-			continue
-		}
-		inLog, logErr := s.FirstAtOrAfter(q, q.StoredMin(), complete)
-		at, retainedErr := s.firstRetained(q, inLog)
-		if logErr != nil || retainedErr != nil { // in doubt, keep everything
-			at, inLog = q.StoredMin(), q.Max()
-		}
-		if at < inLog {
-			s.cursors.addPlaceholder(q, "(lost)", at, time.Now().Add(placeholderLifetime))
-		}
-	}
-	if err := s.RaiseMins(complete, nil); err != nil {
-		s.logger.Error("cannot raise the queues' minimum offsets", "err", err)
-	}
-}
-
-// firstRetained returns the first offset of q before end whose record is retained, or end.
-func (s *Store) firstRetained(q *Queue, end int64) (int64, error) {
-	defer segment.PanicOnFault()()
-	var pins commitlog.Records
-	return s.search(q, q.StoredMin(), end, func(_ int64, e Entry) bool {
-		defer pins.Release()
-		_, err := s.log.Reader.RetainedRecord(e.LogOffset, &pins)
-		return !errors.Is(err, commitlog.ErrNoRecord)
-	})
 }

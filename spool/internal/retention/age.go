@@ -18,20 +18,37 @@ type expiry struct {
 	storedBy  int64 // the newest store time that is old, in ms
 }
 
-func (m *Manager) expiry(g *deletion.Group, age time.Duration) expiry {
+// expiry counts from the time of storing, or with forwarded from the time at which the cursors passed a record.
+func (m *Manager) expiry(g *deletion.Group, age time.Duration, forwarded bool) expiry {
 	age = age.Truncate(time.Millisecond)
-	if g.ClockAhead(clock.Tolerance) { // even a time service can be wrong
-		return expiry{before: m.ages.timeline.BeforeRunning(age)}
+	timeline := m.ages.timeline
+	if forwarded {
+		timeline = m.ages.forwarded
 	}
-	e := expiry{before: m.ages.timeline.Before(func(a clock.Age) bool { return a.Certain >= age })}
-	if now := m.dir.Clock.Read(); now.Wall.Confirmed {
+	if g.ClockAhead(clock.Tolerance) { // even a time service can be wrong
+		return expiry{before: timeline.BeforeRunning(age)}
+	}
+	e := expiry{before: timeline.Before(func(a clock.Age) bool { return a.Certain >= age })}
+	if now := m.dir.Clock.Read(); now.Wall.Confirmed && !forwarded {
 		e.inherited, e.storedBy = m.ages.inherited, now.Time.Add(-age).UnixMilli()
 	}
 	return e
 }
 
-// NoteEnd starts the age of the records that have been appended since the last pass.
-func (m *Manager) NoteEnd() { m.ages.timeline.State(m.log.End()) }
+// storeExpiry returns the expiry that MaxAge will have within a time.
+func (m *Manager) storeExpiry(within time.Duration) expiry {
+	g := m.group()
+	return m.expiry(g, g.MaxAge()-within, m.o.KeepUnread)
+}
+
+// NoteEnd starts the age of the records that have been appended or forwarded since the last pass.
+func (m *Manager) NoteEnd() {
+	m.ages.timeline.State(m.log.End())
+	if m.o.KeepUnread {
+		m.Pause(m.updateNeeds)
+		m.ages.forwarded.State(m.log.End())
+	}
+}
 
 // retireExpired deletes the segments whose newest message is older than MaxAge.
 func (m *Manager) retireExpired() {
@@ -40,6 +57,7 @@ func (m *Manager) retireExpired() {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.updateNeeds()
 	expired := m.expired(0)
 	m.hookBlocked = len(expired) > 0 && m.hooks.object(expired[len(expired)-1].End()) != nil
 	for range expired {
@@ -51,8 +69,7 @@ func (m *Manager) retireExpired() {
 
 // expired returns the segments at the log's start that are too old, or will be within a time. The caller holds mu.
 func (m *Manager) expired(within time.Duration) []*segment.Segment {
-	g := m.group()
-	e := m.expiry(g, g.MaxAge()-within)
+	e := m.storeExpiry(within)
 	segs, n := m.segments.Segments(), 0
 	for i, seg := range segs[:len(segs)-1] {
 		if seg.End() <= e.before {
@@ -116,7 +133,10 @@ func (m *Manager) hideExpiredByTopic() {
 	m.topicAgesAt = time.Now()
 	var floors map[*consumequeue.Queue]int64
 	if m.o.KeepUnread {
-		floors = m.queues.Cursors().Floors()
+		m.Pause(func() {
+			m.updateNeeds()
+			floors = m.needs.cursors
+		})
 	}
 	g := m.group()
 	for _, q := range m.queues.All() {
@@ -124,12 +144,13 @@ func (m *Manager) hideExpiredByTopic() {
 		if !ok || q.Min() >= q.Max() {
 			continue
 		}
-		e := m.expiry(g, g.TopicMaxAge(q.Topic(), age))
+		floor, forwarded := floors[q]
+		e := m.expiry(g, g.TopicMaxAge(q.Topic(), age), forwarded)
 		to, err := m.firstUnexpired(q, e)
 		if err != nil {
 			continue // the next pass tries again
 		}
-		if floor, ok := floors[q]; ok {
+		if forwarded {
 			to = min(to, floor)
 		}
 		if to > q.Min() {

@@ -25,16 +25,21 @@ type savedClock struct {
 	// Inherited is the log offset before which the records are older than the timeline.
 	Inherited int64         `json:"inherited"`
 	Last      clock.Reading `json:"last"` // the last one with a possible date
+	// Only a store with KeepUnread has these.
+	Forwarded clock.TimelineState `json:"forwarded,omitzero"`
+	Backlog   backlogState        `json:"backlog,omitzero"`
 }
 
 // A ClockFile keeps the ages of a store's records and the last time of its host. Each replica has its own. An older
 // version only makes records younger, so a power cut or a failed save delays deletions, and stops nothing.
-// Only timeline and inherited may be used concurrently.
+// Only the timelines and inherited may be used concurrently.
 type ClockFile struct {
 	dir       *storedir.Dir
 	file      *state.File
 	timeline  *clock.Timeline
 	inherited int64
+	// forwarded is nil without KeepUnread. When a cursor passes a record, it forgets the age of that and all later ones.
+	forwarded *clock.Timeline
 
 	saved           savedClock
 	savedEnd        int64
@@ -59,7 +64,14 @@ func LoadClock(dir *storedir.Dir) *ClockFile {
 
 // resume continues the timeline for a recovered log. If the log has lost its end, the marks beyond it leave the disk
 // before it grows again. After a power cut before that, the next start finds the same.
-func (f *ClockFile) resume(logEnd int64) {
+func (f *ClockFile) resume(logEnd int64, keepUnread bool, backlog backlogState) {
+	if keepUnread {
+		f.forwarded, _ = clock.NewTimeline(f.dir.Clock, f.saved.Forwarded, logEnd)
+		if backlog.Sum != f.saved.Backlog.Sum { // any of that backlog may have been forwarded just before a crash
+			f.forwarded.Forget(f.saved.Backlog.From)
+		}
+		f.forwarded.State(logEnd) // marks it
+	}
 	timeline, shortened := clock.NewTimeline(f.dir.Clock, f.saved.TimelineState, logEnd)
 	f.timeline, f.inherited = timeline, min(f.saved.Inherited, logEnd)
 	f.openedAt, f.tried = time.Now(), time.Now()
@@ -68,7 +80,7 @@ func (f *ClockFile) resume(logEnd int64) {
 		f.savedEnd = f.saved.Marks[n-1].End
 	}
 	if f.savedEnd != logEnd || f.saved.Boot != f.dir.Clock.Read().Boot || f.settingChanged() {
-		f.save(logEnd)
+		f.save(logEnd, backlog)
 	}
 	if !shortened || !f.failed {
 		return
@@ -100,9 +112,12 @@ func (f *ClockFile) due(logEnd int64, aging bool) bool {
 	return logEnd > f.savedEnd && pause >= maxSavePause
 }
 
-func (f *ClockFile) save(logEnd int64) {
+func (f *ClockFile) save(logEnd int64, backlog backlogState) {
 	now := f.dir.Clock.Read() // first, so that a step during the save causes another
-	next := savedClock{f.timeline.State(logEnd), f.inherited, f.saved.Last}
+	next := savedClock{TimelineState: f.timeline.State(logEnd), Inherited: f.inherited, Last: f.saved.Last, Backlog: backlog}
+	if f.forwarded != nil {
+		next.Forwarded = f.forwarded.State(logEnd)
+	}
 	if clock.IsSet(now.BestTime()) {
 		next.Last = now
 	}
@@ -116,11 +131,18 @@ func (f *ClockFile) save(logEnd int64) {
 }
 
 // SaveClock saves the ClockFile at a stop, after Run has returned.
-func (m *Manager) SaveClock() { m.ages.save(m.log.End()) }
+func (m *Manager) SaveClock() {
+	var backlog backlogState
+	m.Pause(func() {
+		m.updateNeeds()
+		backlog = m.backlog()
+	})
+	m.ages.save(m.log.End(), backlog)
+}
 
 func (m *Manager) saveClockIfDue() {
 	end := m.log.End()
-	aging := len(m.segments.Segments()) > 1 || m.o.TopicMaxAge != nil && end > 0
+	aging := m.log.Begin() < m.segments.Last().Base() || m.o.TopicMaxAge != nil && end > 0
 	if m.log.Failure() == nil && m.ages.due(end, aging) { // a broken store may have lost its directory
 		m.SaveClock()
 	}

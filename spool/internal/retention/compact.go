@@ -11,7 +11,7 @@ import (
 )
 
 // Only the oldest segment can leave the log, so one unread message would keep all later ones.
-// Compaction copies the records that cursors retain into files of package held. This file decides
+// Compaction copies the needed records into files of package held. This file decides
 // when; copy.go does it.
 
 // A compactor is the state of these decisions, guarded by Manager.mu.
@@ -38,10 +38,12 @@ func (m *Manager) Shortage() int64 { return m.shortage.Load() }
 // should be for compaction to finish before a producer waits.
 type headroom struct{ available, wanted int64 }
 
-func (h headroom) deficit() int64 { return max(h.wanted-h.available, 0) }
+func (h *headroom) deficit() int64 { return max(h.wanted-h.available, 0) }
+
+func (h *headroom) add(bytes int64) { h.available += min(bytes, h.deficit()) }
 
 // shortage returns the deficit once it exceeds half of the wanted bytes.
-func (h headroom) shortage() int64 {
+func (h *headroom) shortage() int64 {
 	if h.available >= h.wanted/2 {
 		return 0
 	}
@@ -83,40 +85,74 @@ func (m *Manager) compact(ctx context.Context) {
 	m.dir.SpaceCheck.Notify()
 }
 
+// A pressure sums up the headrooms of the size limit, the replicas and the disk.
+type pressure struct {
+	deficit, shortage int64
+	urgent            bool // messages are about to be rejected or dropped
+	diskShort         bool
+}
+
+// pressure counts unneeded files as available, because freeUnneeded deletes them without a copy. The caller holds mu.
+func (m *Manager) pressure(urgent bool) pressure {
+	limit, group := m.limitHeadroom(), m.groupHeadroom()
+	disk, overUsed, accommodated := m.diskHeadroom()
+	p := pressure{diskShort: disk.deficit() > 0 || overUsed}
+	if urgent || p.diskShort || limit.deficit() > 0 || group.deficit() > 0 {
+		m.updateNeeds()
+		for _, f := range m.unneededFiles() {
+			limit.add(sizes(f).Counted())
+			group.add(f.Size())
+			disk.add(f.Size())
+		}
+	}
+	p.deficit, p.shortage = max(limit.deficit(), group.deficit(), disk.deficit()), max(limit.shortage(), group.shortage())
+	if accommodated {
+		p.shortage = max(p.shortage, disk.shortage())
+	}
+	p.urgent = urgent || overUsed || p.shortage > 0 || disk.shortage() > 0
+	if p.urgent {
+		p.deficit = max(p.deficit, 1)
+	}
+	return p
+}
+
 // compactLocked runs one step if one is due, updates Shortage and reports progress. urgent means that
 // the caller needs a segment now.
 func (m *Manager) compactLocked(urgent bool) (progress bool) {
 	if !m.keepsUnread() {
 		return false
 	}
-	limit, group := m.limitHeadroom(), m.groupHeadroom()
-	disk, overUsed, accommodated := m.diskHeadroom()
-	deficit, shortage := max(limit.deficit(), group.deficit(), disk.deficit()), max(limit.shortage(), group.shortage())
-	if accommodated {
-		shortage = max(shortage, disk.shortage())
-	}
-	if urgent = urgent || overUsed || shortage > 0 || disk.shortage() > 0; urgent {
-		deficit = max(deficit, 1)
-	}
+	p := m.pressure(urgent)
 	if m.follower() {
-		progress, err := m.followStep(deficit, urgent)
-		return m.finishStep(progress, err, disk.deficit() > 0 || overUsed)
+		progress, err := m.followStep(p.deficit, p.urgent)
+		return m.finishStep(progress, err, p.diskShort)
 	}
-	oldestRetained := func() bool { return m.retainedBy(m.segments.Segments()[0]) != "" }
-	progress, err := m.compactStep(deficit, urgent)
-	stuck := !progress && shortage > 0 && oldestRetained()
-	if stuck && m.queues.Cursors().Unsaved() > 0 {
-		if errors.Is(m.saveCursors(), errSavePending) { // the shortage is not known before the save
-			return m.finishStep(false, err, false)
+	lack := p.shortage
+	if urgent && m.overLimit(1) { // a large message can end a segment before there is a shortage
+		lack = max(lack, m.segments.Quota()/2)
+	}
+	progress, err := m.compactStep(p.deficit, p.urgent)
+	stuck := func() bool { return !progress && lack > 0 && m.blockedByNeeds() }
+	saving := false
+	if p.shortage > 0 && stuck() && m.queues.Cursors().Unsaved() > 0 {
+		saving = errors.Is(m.saveCursors(), errSavePending)
+		if !saving {
+			m.updateNeeds()
+			progress, err = m.compactStep(p.deficit, p.urgent)
 		}
-		progress, err = m.compactStep(deficit, urgent)
-		stuck = !progress && oldestRetained()
 	}
-	if !stuck && (progress || len(m.segments.Segments()) > 1) {
-		shortage = 0
+	if stuck() && err == nil && (urgent || !saving) && !m.compactor.backingOff() {
+		progress, err = m.freeUnread(lack)
 	}
-	m.shortage.Store(shortage)
-	return m.finishStep(progress, err, disk.deficit() > 0 || overUsed)
+	progress = progress || stuck() && m.freeUncopied(err)
+	switch {
+	case !stuck():
+		m.shortage.Store(0)
+		m.endWaivers()
+	case !saving: // otherwise the shortage is not known yet
+		m.shortage.Store(p.shortage)
+	}
+	return m.finishStep(progress, err, p.diskShort)
 }
 
 var errSavePending = errors.New("the cursors are being saved")
@@ -173,28 +209,33 @@ func (m *Manager) compactStep(deficit int64, urgent bool) (progress bool, err er
 	if complete, err := c.tally.update(); err != nil || !complete {
 		return err == nil, err
 	}
-	emptiest, share := m.emptiest(files)
-	if share > 0 && c.backingOff() {
+	deletable := int64(math.MaxInt64) // the log offset before which unneeded messages may go
+	if deficit == 0 && !m.follower() {
+		deletable = m.storeExpiry(0).before
+	}
+	unneeded := m.oldestWithShare(files, 0, deletable)
+	if unneeded == nil && c.backingOff() {
 		return false, nil
 	}
-	mergeable, compress := m.mergeable(files), m.compressionDue(deficit)
+	mergeable, compress := m.mergeable(files, deletable), m.compressionDue(deficit)
 	var compressible []held.File
 	if compress {
 		compressible = c.sampler.compressible(files)
 	}
-	rewriteEmptiest := func() error { return m.rewrite(compress, emptiest) }
+	sparse, partial := m.oldestWithShare(files, maxRewriteShare/3, deletable), m.oldestWithShare(files, maxRewriteShare, deletable)
+	rewrite := func(files []held.File) func() error { return func() error { return m.rewrite(compress, files...) } }
 	compactOldest := func() error { return m.compactOldest(compress) }
 	for _, step := range []struct {
 		due bool
 		run func() error
 	}{
 		{m.log.CompleteFrom() > m.log.Base(), compactOldest}, // it was interrupted
-		{share == 0, rewriteEmptiest},
-		{len(mergeable) > 0, func() error { return m.rewrite(compress, mergeable...) }},
-		{deficit > 0 && share <= maxRewriteShare/3, rewriteEmptiest},
-		{len(compressible) > 0, func() error { return m.rewrite(compress, compressible...) }},
+		{unneeded != nil, rewrite(unneeded)},
+		{mergeable != nil, rewrite(mergeable)},
+		{deficit > 0 && sparse != nil, rewrite(sparse)},
+		{compressible != nil, rewrite(compressible)},
 		{blocked && m.worthCompacting(compress), compactOldest},
-		{urgent && share <= maxRewriteShare, rewriteEmptiest},
+		{urgent && partial != nil, rewrite(partial)},
 	} {
 		if step.due {
 			if err = step.run(); err == nil { // a full disk may still have space for a later step
@@ -205,7 +246,7 @@ func (m *Manager) compactStep(deficit int64, urgent bool) (progress bool, err er
 	return false, err
 }
 
-// blocked reports whether a cursor retains a segment that must be deleted for its space or its age.
+// blocked reports whether a segment that must be deleted for its space or its age has needed messages.
 func (m *Manager) blocked(deficit int64) bool {
 	segs, n := m.segments.Segments(), 0
 	for ; deficit > 0 && n < len(segs)-1; n++ {
@@ -217,23 +258,31 @@ func (m *Manager) blocked(deficit int64) bool {
 	return n > 0 && m.retainedBy(segs[n-1]) != ""
 }
 
-// emptiest returns the file of which cursors retain the smallest share.
-func (m *Manager) emptiest(files []held.File) (file held.File, share float64) {
-	share = math.Inf(1)
-	for _, f := range files {
-		if s := float64(max(m.compactor.tally.bytes[f.From], 0)) / float64(f.Bytes); s < share && f.To <= m.log.Base() {
-			file, share = f, s
+// neededShare returns the share of a file that must stay.
+func (m *Manager) neededShare(f held.File) float64 {
+	if f.To > m.log.Base() { // its segment is still there
+		return 1
+	}
+	return float64(max(m.compactor.tally.bytes[f.From], 0)) / float64(f.Bytes)
+}
+
+// oldestWithShare returns the oldest file before a log offset of which at most a share is needed, or nil.
+func (m *Manager) oldestWithShare(files []held.File, share float64, before int64) []held.File {
+	for i, f := range files {
+		if f.To <= before && m.neededShare(f) <= share {
+			return files[i : i+1]
 		}
 	}
-	return file, share
+	return nil
 }
 
 // mergeable returns two small adjacent files, or nil. The later one must be at least half as large as
 // the earlier, so that a record is copied only when its file grows by half.
-func (m *Manager) mergeable(files []held.File) []held.File {
+func (m *Manager) mergeable(files []held.File, deletable int64) []held.File {
+	mayCopy := func(f held.File) bool { return f.To <= deletable || m.neededShare(f) >= 1 } // a copy omits unneeded messages
 	for i := len(files) - 1; i > 0; i-- {
 		a, b := files[i-1], files[i]
-		if a.Bytes <= 2*b.Bytes && a.Bytes+b.Bytes <= m.segments.Quota()/4 && b.To <= m.log.Base() {
+		if a.Bytes <= 2*b.Bytes && a.Bytes+b.Bytes <= m.segments.Quota()/4 && b.To <= m.log.Base() && mayCopy(a) && mayCopy(b) {
 			return files[i-1 : i+1]
 		}
 	}

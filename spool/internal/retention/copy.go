@@ -65,7 +65,7 @@ func (m *Manager) copyRetained(from, to int64, compress bool, records held.Sourc
 	if err := m.freeSpaceForCopy(expected); err != nil { // before reading everything in vain
 		return err
 	}
-	if err := m.queues.RaiseMins(max(to, m.log.CompleteFrom()), tally.release); err != nil {
+	if err := m.raiseMins(from, to); err != nil {
 		return err
 	}
 	retained := func(add func(*message.View) bool) error {

@@ -157,6 +157,8 @@ func (m *Manager) freeOldest(d disk) {
 	}
 }
 
+var errNoSpaceForCopy = fmt.Errorf("%w: the disk has no room for a copy", commitlog.ErrFull)
+
 // freeSpaceForCopy frees what it can for a file of retained records, and fails if that is not enough.
 // The copy may use the reserve, because it frees more than it takes.
 func (m *Manager) freeSpaceForCopy(size int64) error {
@@ -180,7 +182,7 @@ func (m *Manager) freeSpaceForCopy(size int64) error {
 		return m.dir.FS.SyncDir(m.dir.Root) // some file systems free the blocks only then
 	}
 	if missing() > 0 {
-		return fmt.Errorf("%w: the disk has no room for a copy of %d bytes", commitlog.ErrFull, size)
+		return fmt.Errorf("%w of %d bytes", errNoSpaceForCopy, size)
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (m *Manager) adoptDescription() (known bool, err error) {
 		return false, err
 	}
 	if len(m.retained.Files()) > 0 {
-		if err := m.queues.RaiseMins(m.log.CompleteFrom(), m.compactor.tally.release); err != nil {
+		if err := m.raiseMins(0, m.log.CompleteFrom()); err != nil {
 			m.logger.Error("cannot raise the queues' minimum offsets", "err", err)
 		}
 	}

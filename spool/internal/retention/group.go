@@ -8,7 +8,7 @@ import (
 )
 
 // A replicated log is kept by the limits of its group. This file measures the replica's own, and applies
-// the group's. It only decides whether retireOldest is called, so a power cut leaves what it does without peers.
+// the group's. It only decides whether freeUnneeded is called, so a power cut leaves what it does without peers.
 
 // A diskSample is what a pass found out about the disk, for callers that must not wait for it.
 type diskSample struct {
@@ -111,7 +111,7 @@ func (m *Manager) freeForGroup(n int64) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for m.groupHeadroom().available < n && !m.keepsAll() && m.retireOldest() == nil {
+	for m.groupHeadroom().available < n && !m.keepsAll() && m.freeUnneeded() == nil {
 		continue
 	}
 }

@@ -129,7 +129,7 @@ func (m *Manager) shrinkToLimit() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for m.overLimit(0) {
-		if m.deletePrepared(); !m.overLimit(0) || m.retireOldest() != nil {
+		if m.deletePrepared(); !m.overLimit(0) || m.freeUnneeded() != nil {
 			return
 		}
 	}
@@ -209,10 +209,10 @@ func (m *Manager) EnsureNext(r commitlog.Reserve) error {
 	defer m.retiring.Store(0)
 	for steps := m.compactionSteps(); m.overLimit(1 - m.reserveFiles(r)); steps-- {
 		m.retiring.Store(m.segments.Segments()[0].End())
-		err := m.retireOldest()
+		err := m.freeUnneeded()
 		if err != nil && steps > 0 && m.keepsUnread() {
 			if err = nil; !m.compactLocked(true) {
-				err = m.retireOldest() // it may have saved the cursors
+				err = m.freeUnneeded() // it may have saved the cursors
 			}
 		}
 		if err != nil {

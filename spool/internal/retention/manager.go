@@ -1,6 +1,6 @@
 // Package retention decides when the commit log may grow and which of its segments are deleted. It
 // enforces the age limit, the size limit and the free space on the disk, and keeps what cursors and
-// retention hooks still need.
+// retention hooks still need. order.go has the order in which a sidecar's messages go.
 //
 // To delete a segment: save a checkpoint, unless one has passed the segment; flush the rewritten copies of its
 // messages, unless a flush has passed them; sync the new start in the checkpoint; rename the segment to spare/; sync
@@ -8,8 +8,8 @@
 // freeing a large file delays flushes.
 //
 // To keep a segment's records in held/: save the checkpoint; add "held" to the needs in format.json; write and sync
-// held/part; rename it and sync the directory; retire the source. A copy omits damaged records. A start reads none of
-// these records, and at most four of the files stay mapped.
+// held/part; rename it and sync the directory; retire the source. A copy omits damaged records. A start reads only
+// a few of these records, and at most four of the files stay mapped.
 //
 // Space is short when less than an eighth of the store, or one segment, is left, or the disk is above max_used.
 // Retention then frees space in advance, and an append that catches up with it does up to 128 MiB of the work. Copies
@@ -100,6 +100,7 @@ type Manager struct {
 	// before the locks of Checkpoints and the queues.
 	mu             sync.Mutex
 	lastStoreTimes map[int64]int64 // ms, by segment base
+	needs          needs
 	compactor      compactor
 	leader         *seed.Retained // what a follower's leader retains; nil while that is unknown
 
@@ -136,7 +137,9 @@ func New(dir *storedir.Dir, log *commitlog.Log, queues *consumequeue.Store, chec
 		runNow:         make(chan chan<- struct{}),
 		lastStoreTimes: make(map[int64]int64),
 	}
-	ages.resume(log.End())
+	m.compactor.tally.floors = m.floors
+	m.needs = needs{cursors: queues.Cursors().Floors(), waived: make(map[*consumequeue.Queue]int64)}
+	ages.resume(log.End(), o.KeepUnread, m.backlog())
 	m.policy.Store(&o.Policy)
 	m.updateQuota()
 	m.sample.Store(new(diskSample))
@@ -171,9 +174,9 @@ func (m *Manager) Pause(f func()) {
 	f()
 }
 
-// RetireOldest takes the oldest segment out of the log, or returns ErrFull and why it must stay.
+// RetireOldest deletes the oldest file that nothing needs, or returns ErrFull and why the oldest segment must stay.
 func (m *Manager) RetireOldest() (err error) {
-	m.Pause(func() { err = m.retireOldest() })
+	m.Pause(func() { err = m.freeUnneeded() })
 	return err
 }
 

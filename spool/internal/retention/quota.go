@@ -86,16 +86,17 @@ func (m *Manager) freeAhead(n int64) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	cursors := m.queues.Cursors()
+	cursors, steps := m.queues.Cursors(), m.compactionSteps()
 	for m.deletePrepared(); lacking() && !m.keepsAll(); m.deletePrepared() {
-		err := m.retireOldest()
+		err := m.freeUnneeded()
 		// Only saved cursors count. A save that fails for lack of space asks for the next pass at once.
 		if err != nil && cursors.Unsaved() > 0 && !cursors.DiskFull() && m.saveCursors() == nil {
-			err = m.retireOldest()
+			err = m.freeUnneeded()
 		}
-		if err != nil {
+		if err != nil && (len(m.needs.unread) == 0 || steps == 0 || !m.compactLocked(true)) { // consumers hold up no append
 			return
 		}
+		steps = max(steps-1, 0)
 	}
 }
 

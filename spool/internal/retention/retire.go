@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -72,7 +73,7 @@ func (m *Manager) releaseFromHooks(seg *segment.Segment) error {
 func (m *Manager) retire(seg *segment.Segment) error {
 	if m.log.CompleteFrom() < seg.End() && len(m.retained.Files()) > 0 {
 		// First, or a new cursor could start among the retained records and run into the deleted ones.
-		if err := m.queues.RaiseMins(seg.End(), m.compactor.tally.release); err != nil {
+		if err := m.raiseMins(seg.Base(), seg.End()); err != nil {
 			m.logger.Error("cannot raise the queues' minimum offsets", "err", err)
 		}
 		delete(m.compactor.tally.bytes, seg.Base())
@@ -89,12 +90,17 @@ func (m *Manager) retire(seg *segment.Segment) error {
 	return nil
 }
 
-// retainedBy describes a cursor that needs an uncopied message up to the end of seg, or returns "".
+// raiseMins makes the queues drop their unneeded messages in a range of the log, and with them all earlier ones.
+func (m *Manager) raiseMins(from, to int64) error {
+	return m.queues.RaiseMins(consumequeue.Deletion{From: from, To: to, Floors: m.floors()}, m.compactor.tally.release)
+}
+
+// retainedBy describes a reader that needs an uncopied message up to the end of seg, or returns "".
 func (m *Manager) retainedBy(seg *segment.Segment) string {
 	return m.cursorWithin(m.log.CompleteFrom(), seg.End())
 }
 
-// cursorWithin describes a cursor that needs a message with a log offset in [from, to), or returns "".
+// cursorWithin describes a cursor or consumer that needs a message with a log offset in [from, to), or returns "".
 func (m *Manager) cursorWithin(from, to int64) string {
 	for _, c := range m.queues.Cursors().Retaining() {
 		at, q := c.RetainsFrom(), c.Queue()
@@ -102,13 +108,24 @@ func (m *Manager) cursorWithin(from, to int64) string {
 		if m.follower() || c.Offset() < oldest { // the leader may not hide them, or the cursor has stayed for them
 			oldest = q.StoredMin()
 		}
-		first, err := m.queues.FirstAtOrAfter(q, max(at, oldest), from)
-		if err == nil && first >= q.Max() {
-			continue
-		}
-		if e, entryErr := m.queues.EntryAt(q, first); err != nil || entryErr != nil || from <= e.LogOffset && e.LogOffset < to {
+		if m.hasWithin(q, max(at, oldest), from, to) {
 			return fmt.Sprintf("cursor %q on %s queue %d is at offset %d of %d", c.Name(), q.Topic(), q.ID(), at, q.Max())
 		}
 	}
+	for q, at := range m.needs.floors {
+		if m.hasWithin(q, max(at, q.Min()), from, to) {
+			return fmt.Sprintf("a consumer of %s queue %d is at offset %d of %d", q.Topic(), q.ID(), at, q.Max())
+		}
+	}
 	return ""
+}
+
+// hasWithin reports whether a queue may have a message, at or after an offset, whose log offset is in [from, to).
+func (m *Manager) hasWithin(q *consumequeue.Queue, at, from, to int64) bool {
+	first, err := m.queues.FirstAtOrAfter(q, at, from)
+	if err == nil && first >= q.Max() {
+		return false
+	}
+	e, entryErr := m.queues.EntryAt(q, first)
+	return err != nil || entryErr != nil || from <= e.LogOffset && e.LogOffset < to
 }

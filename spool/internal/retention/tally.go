@@ -10,11 +10,12 @@ import (
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
-// A tally counts the bytes that cursors retain in each file, from the queues' entries. It follows
+// A tally counts the needed bytes in each file, from the queues' entries. It follows
 // appends and cursors, so it reads each entry twice. It decides whether a copy is worthwhile, never what is copied.
 type tally struct {
 	log    *commitlog.Log
 	queues *consumequeue.Store
+	floors func() map[*consumequeue.Queue]int64
 
 	bytes   map[int64]int64 // by the log offset at which a segment or a file of retained records starts
 	counted map[*consumequeue.Queue]countedRange
@@ -44,7 +45,7 @@ func (t *tally) update() (complete bool, err error) {
 
 func (t *tally) follow() error {
 	t.budget = MaxEntriesPerUpdate
-	floors := t.queues.Cursors().Floors()
+	floors := t.floors()
 	for q := range t.counted {
 		if _, ok := floors[q]; !ok {
 			floors[q] = q.Max()
@@ -126,7 +127,7 @@ func (t *tally) replace(f held.File) {
 func (m *Manager) AuditTally() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	running, fresh := &m.compactor.tally, &tally{log: m.log, queues: m.queues}
+	running, fresh := &m.compactor.tally, &tally{log: m.log, queues: m.queues, floors: m.floors}
 	for _, t := range []*tally{running, fresh} {
 		if _, err := t.update(); err != nil {
 			return err

@@ -1,0 +1,25 @@
+package sidecar
+
+import (
+	"cmp"
+	"path"
+
+	"github.com/sluicemq/sluice/sidecar/downlink"
+	"github.com/sluicemq/sluice/spool"
+)
+
+// unread tells the spool what local consumer groups still need. Commands are the last to go.
+func (s *Sidecar) unread() []spool.Unread {
+	downlinks := s.Settings().downlinks(s.edge.ID())
+	return s.engine.Unread(func(topic string) bool { return receives(downlinks, topic) })
+}
+
+// receives reports whether a downlink stores its messages in a local topic.
+func receives(downlinks downlink.Settings, topic string) bool {
+	for _, d := range downlinks {
+		if matched, _ := path.Match(cmp.Or(d.To, d.From), topic); matched {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,84 @@
+//go:build soak
+
+package soak
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/sluicemq/sluice/test/soak/ledger"
+)
+
+// laggingGroup leaves the commands of the steady edge unread until the readings of their time have been deleted.
+// No stream names it, so only the order in which the spool frees space protects it.
+const laggingGroup = "lagging"
+
+// A laggard is the state of that group.
+type laggard struct {
+	committed ledger.Offsets // with those of the readings at that time; nil while the group does not exist
+	oldest    ledger.Offsets // where the queues began at the last check
+}
+
+// deletedInOrder checks that the steady edge has deleted only for lack of space, and no unread command.
+func (s *soak) deletedInOrder(time.Time) error {
+	for _, at := range s.edges {
+		if at.kind == steady {
+			return at.checkDeletions()
+		}
+	}
+	return nil
+}
+
+func (at *site) checkDeletions() error {
+	oldest, l := at.consumer.beginning(), &at.laggard
+	st, err := at.hosts[0].status()
+	if err != nil {
+		return err
+	}
+	if l.committed != nil && !maps.Equal(oldest, l.oldest) && st.Spool.Bytes < st.Spool.MaxBytes/2 {
+		at.fatalf("%s has deleted messages, and has only %d bytes: its queues began at %v, and begin at %v", at.name, st.Spool.Bytes, l.oldest, oldest)
+	}
+	l.oldest = oldest
+	due := l.committed == nil
+	for queue, offset := range l.committed {
+		if queue.Topic == commands && oldest[queue] > offset {
+			at.fatalf("%s has deleted the unread offsets %d to %d of %v", at.name, offset, oldest[queue], queue)
+		}
+		due = due || oldest[queue] > offset
+	}
+	if !due {
+		return nil
+	}
+	return at.commitLaggard()
+}
+
+func (at *site) commitLaggard() error {
+	ctx, cancel := context.WithTimeout(at.ctx, requestTimeout)
+	defer cancel()
+	position := at.consumer.position()
+	at.laggard.committed = nil
+	queues, err := at.sdk.Queues(ctx, commands)
+	if err != nil {
+		return err
+	}
+	for _, q := range queues {
+		if err := at.sdk.CommitOffset(ctx, laggingGroup, q, position[ledger.Queue{Topic: commands, Number: q.QueueID}]); err != nil {
+			return err
+		}
+	}
+	at.laggard.committed = position
+	return nil
+}
+
+// removeLaggard deletes the group before a fault that may rightly cost its messages.
+func (at *site) removeLaggard() {
+	if at.laggard.committed == nil {
+		return
+	}
+	at.laggard.committed = nil
+	at.await("the deletion of a group", func() error {
+		_, err := at.hosts[0].sluice("group", "delete", laggingGroup, "--yes", "-n", at.hosts[0].Addr(rocketMQPort))
+		return err
+	})
+}
