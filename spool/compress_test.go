@@ -151,14 +151,14 @@ func TestCompressedMessagesOutliveLostMetadata(t *testing.T) {
 }
 
 func TestNoReplicaCompressesUntilAllCan(t *testing.T) {
-	e, peer := newCompressingEdge(t, 5), deletion.Limits{MaxAge: time.Hour, MaxBytes: 5 * 16 << 10}
+	e, peer := newCompressingEdge(t, 5), deletion.Limits{MaxAge: time.Hour, MaxBytes: 5 * 16 << 10, Compresses: true}
 	e.o.PeerLimits = func() ([]deletion.Limits, bool) { return []deletion.Limits{peer}, false }
 	e.restart()
 	e.backlog(5)
 	if err := e.send("events", 3800); !errors.Is(err, ErrFull) || e.barsEarlierVersions() {
 		t.Fatalf("beside an earlier release, a send to the full store returns %v", err)
 	}
-	peer.Compresses = true
+	peer.Columnar = true
 	e.retain()
 	e.backlog(5)
 }
@@ -186,7 +186,7 @@ func TestDamagedBlockIsLostUnlessAPeerHasIt(t *testing.T) {
 				t.Errorf("the seed takes %d bytes, the original %d", got, want)
 			}
 			e.must(e.s.stop())
-			overwrite(t, globSorted(t, e.o.Dir, "held", "*")[1], 60, []byte("damage"))
+			overwrite(t, globSorted(t, e.o.Dir, "held", "*")[1], 156, []byte("damage"))
 			if findings, _ := inspect(t, e.o.Dir); len(findings) == 0 {
 				t.Error("verify finds nothing")
 			}
@@ -227,7 +227,7 @@ func TestKeysOfCompressedMessagesAreFound(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			time.Sleep(time.Minute)
-			if got, st := found(t, s, "all", AnyKey), s.Stats(); !slices.Equal(got, numbers(0, n)) || st.CompressedBytes == 0 || st.IndexEntries != 3*n {
+			if got, st := found(t, s, "all", AnyKey), s.Stats(); !slices.Equal(got, numbers(0, n)) || st.CompressedBytes == 0 || st.IndexEntries > 2*n {
 				t.Errorf("%s: found %d of %d with %d entries and %d compressed bytes", stage, len(got), n, st.IndexEntries, st.CompressedBytes)
 			}
 			stop()

@@ -82,7 +82,7 @@ func (s *Spool) replaceLog(h seed.Header, read func(putFile) (seed.Trailer, erro
 	defer retained.Close()
 	t, err := read(func(f held.File, records held.Source) error {
 		if s.o.retentionOptions().Compress { // the records may not fit otherwise, and they come only once
-			f.Compressed = f.Bytes
+			f.Compressed, f.Columnar = f.Bytes, true
 		}
 		if len(retained.Files()) == 0 {
 			if err := segment.WriteFormat(s.dir.FS, s.dir.Root, held.Features(f)...); err != nil {

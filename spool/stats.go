@@ -91,7 +91,7 @@ func (s *Spool) Stats() Stats {
 	st.DispatchBehind = max(0, s.log.Committed()-st.DispatchedOffset)
 	st.ReservedBytes = max(0, st.Bytes-st.HeldBytes-s.filledBytes(st.MaxOffset))
 	outlook := s.retention.Outlook()
-	st.CompressedBytes, st.BacklogCapacity, st.CompressionRatio = s.log.CompressedBytes(0), outlook.Bytes, outlook.Ratio
+	st.CompressedBytes, st.BacklogCapacity, st.CompressionRatio = s.log.CompressedBytes(), outlook.Bytes, outlook.Ratio
 	st.Losses, st.LostBytes = s.dir.LossTotals()
 	if free, total, err := s.dir.Space(); err == nil && total > 0 {
 		st.DiskFree, st.DiskTotal = free, total

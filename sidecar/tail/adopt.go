@@ -300,7 +300,7 @@ func (a *adoption) repeatsTemporary(content io.ReaderAt) (bool, error) {
 // add puts a new file at the end of the log, but before the live file.
 func (a *adoption) add(e *entry, rotated bool, from start) error {
 	l := a.log
-	f := &file{position: position{ID: rand.Text(), Log: l.name, Encoding: a.encoding, Rotated: rotated, Ignored: from == never}, emptyAt: e.modified}
+	f := &file{position: position{ID: compactIDs + rand.Text(), Log: l.name, Encoding: a.encoding, Rotated: rotated, Ignored: from == never}, emptyAt: e.modified}
 	f.Gzip = isGzip(e.path) && !f.Ignored
 	err := e.readAs(!f.Gzip, func(h *os.File, content io.ReaderAt) error {
 		f.Born = a.d.birthTime(h)

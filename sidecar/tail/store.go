@@ -5,8 +5,11 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
+	"math"
 	"net/netip"
 	"strconv"
+	"strings"
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -42,10 +45,26 @@ func (b *batch) store(ctx context.Context, in *ingest.Door, l *logFiles, f *file
 	return stored, nil
 }
 
+// compactIDs begins the id of a file whose lines get unique keys that compress well. A file that an earlier release has
+// found keeps its form of keys, so that a repeated line keeps its key.
+const compactIDs = "2-"
+
+// uniqueKey returns the id of a line. The text is part of it, so that no mistake about a file makes a new line look like a duplicate.
+func (b *batch) uniqueKey(f *file, r *record) string {
+	place := uint64(r.offset) + uint64(r.piece)<<48
+	b.hashed = append(b.hashed[:0], f.ID...)
+	if strings.HasPrefix(f.ID, compactIDs) {
+		b.hashed = binary.BigEndian.AppendUint64(b.hashed, place>>16)
+		sum := sha256.Sum256(b.hashed)
+		return fmt.Sprintf("%X%08X%04X", sum[:10], crc32.ChecksumIEEE(r.body)&math.MaxInt32, uint16(place))
+	}
+	b.hashed = append(binary.BigEndian.AppendUint64(b.hashed, place), r.body...)
+	sum := sha256.Sum256(b.hashed)
+	return fmt.Sprintf("%X", sum[:16])
+}
+
 func (b *batch) add(f *file, r *record, mark landing.Mark) {
-	// The text is part of the id, so that no mistake about a file makes a new line look like a duplicate.
-	b.hashed = append(binary.BigEndian.AppendUint64(append(b.hashed[:0], f.ID...), uint64(r.offset)+uint64(r.piece)<<48), r.body...)
-	sum, from := sha256.Sum256(b.hashed), len(b.properties)
+	from := len(b.properties)
 	b.properties = message.AppendProperty(b.properties, "TAIL_PATH", f.Log) // Put checks it as the ordering key
 	b.properties = message.AppendProperty(b.properties, "TAIL_OFFSET", strconv.FormatInt(r.offset, 10))
 	if r.continued {
@@ -55,5 +74,5 @@ func (b *batch) add(f *file, r *record, mark landing.Mark) {
 		b.properties = message.AppendProperty(b.properties, "TAIL_STREAM", r.stream.String())
 		b.properties = message.AppendProperty(b.properties, "TAIL_TIME", r.time)
 	}
-	b.messages = append(b.messages, ingest.Message{Body: r.body, ID: fmt.Sprintf("%X", sum[:16]), OrderingKey: f.Log, Encoded: b.properties[from:], Mark: mark})
+	b.messages = append(b.messages, ingest.Message{Body: r.body, ID: b.uniqueKey(f, r), OrderingKey: f.Log, Encoded: b.properties[from:], Mark: mark})
 }

@@ -87,7 +87,7 @@ func FuzzBlocks(f *testing.F) {
 		f.Fatal(err)
 	}
 	message.Seal(record, 0, 500, 1)
-	f.Add(appendBlock(nil, newEncoder(), record, 500, 0))
+	f.Add(appendBlock(nil, newEncoder(true), record, 500, 0))
 	f.Fuzz(func(t *testing.T, blocks []byte) {
 		file := File{From: 100, To: 9000, Bytes: 8000, Records: 1, Compressed: int64(len(blocks)) + 1}
 		c := file.Content(append(make([]byte, entryLen), blocks...))

@@ -47,14 +47,14 @@ func (c *Content) entry(i int) (offset int64, position int) {
 func (c *Content) parseEntry(i int) (offset int64, position int, ok bool) {
 	var fault error
 	defer segment.CatchFault(&fault)
-	b, be := c.index[i*entryLen:], binary.BigEndian
+	b, be := c.index[i*c.entryLen():], binary.BigEndian
 	position = int(min(be.Uint32(b[8:]), uint32(len(c.records))))
 	return int64(be.Uint64(b)), position, be.Uint32(b[12:]) == crc32.ChecksumIEEE(b[:12])
 }
 
 // seek returns the position of a record shortly before the one at a log offset, or its own.
 func (c *Content) seek(offset int64) int {
-	i := sort.Search(len(c.index)/entryLen, func(i int) bool {
+	i := sort.Search(len(c.index)/c.entryLen(), func(i int) bool {
 		at, _ := c.entry(i)
 		return at > offset
 	})

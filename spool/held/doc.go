@@ -12,7 +12,9 @@
 //
 // A compressed file has blocks of records in their place, and an entry for every 32 KiB of records:
 //
-//	<from>-<to>-<bytes>.<number of records>-<bytes of blocks>.z
+//	<from>-<to>-<bytes>.<number of records>-<bytes of blocks>.z2
+//
+// In version 1 the name ends with .z, and the file has neither key filters nor columnar blocks.
 //
 // A file has its name only when it is whole and on disk, and is never changed. One that takes
 // the place of others covers their ranges, so the names alone tell which files count.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sort"
+	"strings"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -22,6 +23,8 @@ type File struct {
 	// Both are 0 unless the file is compressed.
 	Records    int64 // their number
 	Compressed int64 // bytes of its blocks
+	// Columnar marks version 2 of a compressed file, which has key filters and may have columnar blocks.
+	Columnar bool
 }
 
 // Name is the file's name in Dir.
@@ -30,13 +33,24 @@ func (f File) Name() string {
 	if f.Compressed > 0 {
 		name += fmt.Sprintf(".%d-%d.z", f.Records, f.Compressed)
 	}
+	if f.Columnar {
+		name += "2"
+	}
 	return name
 }
 
 // Size is the length that the file was written with, in bytes.
 func (f File) Size() int64 { return f.indexLen() + cmp.Or(f.Compressed, f.Bytes) }
 
-func (f File) indexLen() int64 { return (f.Bytes + f.stride() - 1) / f.stride() * entryLen }
+func (f File) indexLen() int64 { return (f.Bytes + f.stride() - 1) / f.stride() * int64(f.entryLen()) }
+
+// entryLen returns the length of an entry together with its filter.
+func (f File) entryLen() int {
+	if f.Columnar {
+		return entryLen + filterLen
+	}
+	return entryLen
+}
 
 // stride returns the bytes of records for each entry.
 func (f File) stride() int64 {
@@ -49,6 +63,7 @@ func (f File) stride() int64 {
 func parseName(name string) (f File, ok bool) {
 	// A name without compression ends early. The comparison finds all other errors.
 	_, _ = fmt.Sscanf(name, "%d-%d-%d.%d-%d.z", &f.From, &f.To, &f.Bytes, &f.Records, &f.Compressed)
+	f.Columnar = strings.HasSuffix(name, ".z2")
 	possible := 0 <= f.From && f.From < f.To && 0 < f.Bytes && f.Bytes <= math.MaxInt32/2+1 &&
 		0 <= f.Records && f.Records <= f.Bytes && f.Compressed <= math.MaxInt32/4*3
 	return f, possible && name == f.Name()
@@ -59,6 +74,8 @@ func Features(files ...File) []string {
 	switch {
 	case len(files) == 0:
 		return nil
+	case slices.ContainsFunc(files, func(f File) bool { return f.Columnar }):
+		return []string{segment.FeatureHeld, segment.FeatureCompressed, segment.FeatureColumnar}
 	case slices.ContainsFunc(files, func(f File) bool { return f.Compressed > 0 }):
 		return []string{segment.FeatureHeld, segment.FeatureCompressed}
 	}

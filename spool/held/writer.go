@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -28,14 +26,14 @@ type writer struct {
 	written, synced int64 // bytes after the index
 	err             error
 
-	encoder     *zstd.Encoder // nil without compression
+	encoder     *blockEncoder // nil without compression
 	block       []byte        // the records of the next block
 	first, last int64         // log offsets of those
 }
 
 // Measure returns the file that Put would make of some records in the log range [from, to).
 func Measure(from, to int64, compress bool, records Source) (File, error) {
-	w := &writer{file: File{From: from, To: to}}
+	w := &writer{file: File{From: from, To: to, Columnar: compress}}
 	return w.run(compress, records)
 }
 
@@ -57,14 +55,14 @@ func write(out segment.File, f File, records Source) (File, error) {
 
 func (w *writer) run(compress bool, records Source) (File, error) {
 	if compress {
-		w.encoder = newEncoder()
+		w.encoder = newEncoder(w.file.Columnar)
 	}
 	err := records(w.add)
 	w.endBlock()
 	w.flush()
 	f := File{From: w.file.From, To: w.file.To, Bytes: w.bytes}
 	if compress {
-		f.Records, f.Compressed = w.count, w.written
+		f.Records, f.Compressed, f.Columnar = w.count, w.written, w.file.Columnar
 	}
 	return f, errors.Join(err, w.err)
 }
@@ -77,8 +75,9 @@ func (w *writer) add(v *message.View) bool {
 		w.first = v.PhysicalOffset()
 	}
 	w.count, w.bytes, w.last = w.count+1, w.bytes+int64(v.Size()), v.PhysicalOffset()
-	for w.out != nil && int64(len(w.index)/entryLen)*w.file.stride() < w.bytes {
+	for w.out != nil && int64(len(w.index)/w.file.entryLen())*w.file.stride() < w.bytes {
 		w.index = appendEntry(w.index, w.first, w.position())
+		w.index = append(w.index, make([]byte, w.file.entryLen()-entryLen)...)
 	}
 	if w.encoder != nil {
 		w.block = append(w.block, v.Bytes()...)
@@ -97,6 +96,9 @@ func (w *writer) position() int64 { return w.written + int64(len(w.buffered)) }
 func (w *writer) endBlock() {
 	if len(w.block) > 0 {
 		w.buffered = appendBlock(w.buffered, w.encoder, w.block, w.last, w.position())
+		if w.out != nil && w.file.Columnar {
+			addToFilter(w.index[len(w.index)-filterLen:], w.block)
+		}
 		w.block = w.block[:0]
 	}
 }

@@ -38,6 +38,8 @@ type Index struct {
 	// again is the log offset from which entries are missing since a sync
 	// failed, -1 for none.
 	again int64
+	// begin is the log offset before which no entry is needed.
+	begin int64
 }
 
 // Open finds the files in o.Dir. One that makes no sense is set aside, together
@@ -200,13 +202,20 @@ func (x *Index) roomLocked(n int) (*file, error) {
 		return x.createLocked()
 	}
 	f := x.files[len(x.files)-1]
-	if int(f.h.next)+n <= x.o.Geometry.Entries {
+	if int(f.h.next)+n <= x.o.Geometry.Entries && !x.outlivedLocked(f) {
 		return f, nil
 	}
 	if err := x.sealLocked(f); err != nil {
 		return nil, err
 	}
 	return x.createLocked()
+}
+
+// outlivedLocked reports whether a file should end early because it has entries of deleted records, which only go with
+// the whole file. Its entries must outweigh the slots of another file. Files for RocketMQ's broker are always filled.
+func (x *Index) outlivedLocked(f *file) bool {
+	g := x.o.Geometry
+	return g != RocketMQ && f.h.beginOffset < x.begin && int(f.h.next)-1 > g.Slots/(entryLen/slotLen)
 }
 
 // sealLocked makes the last file durable as a whole and closes it.
@@ -388,6 +397,7 @@ func (x *Index) RemoveBefore(offset int64) {
 }
 
 func (x *Index) removeLocked(offset int64) {
+	x.begin = offset
 	for len(x.files) > 1 && x.files[0].h.endOffset < offset {
 		if err := x.o.FS.Remove(x.files[0].path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			x.o.Logger.Warn("remove index file", "err", err)

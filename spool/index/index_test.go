@@ -280,3 +280,15 @@ func BenchmarkQuery(b *testing.B) {
 		b.Fatal(err)
 	}
 }
+
+func TestEntriesOfDeletedRecordsGoBeforeTheirFileIsFull(t *testing.T) {
+	x, _ := newStore(t).recovered(index.Geometry{Slots: 50, Entries: 1000}, true, 0)
+	defer x.Close()
+	for i := 0; i < 300; i += 10 {
+		add(t, x, i, i+10)
+		x.RemoveBefore(int64(100 * i))
+		if n := x.Entries(); n < 20 || n > 40 {
+			t.Fatalf("%d entries for 10 records with two keys each", n)
+		}
+	}
+}

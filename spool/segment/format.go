@@ -28,8 +28,11 @@ const FeatureHeld = "held"
 // FeatureCompressed is needed while some of those records are compressed, in version 1 of the blocks.
 const FeatureCompressed = "compressed-backlog-1"
 
+// FeatureColumnar is needed while some of them are in version 2 of the compressed files.
+const FeatureColumnar = "compressed-backlog-2"
+
 // knownFeatures are those that this program can deal with.
-var knownFeatures = []string{FeatureHeld, FeatureCompressed}
+var knownFeatures = []string{FeatureHeld, FeatureCompressed, FeatureColumnar}
 
 // ErrFormat tells that a store was written by a later version of the program.
 var ErrFormat = errors.New("this version cannot read the store")

@@ -1,11 +1,11 @@
 package deletion
 
 const (
-	// DerivedBytes is the space of a message in its queue and in the key index. A compressed record can be smaller
+	// DerivedBytes is the space of a message in its queue. A compressed record can be smaller
 	// than that, so it counts too. Otherwise a store would take twice its limit.
-	DerivedBytes = 41
+	DerivedBytes = 20
 	// maxRatio bounds a backlog in multiples of the limit, and with it the number of files and the length of a seed.
-	maxRatio = 8
+	maxRatio = 16
 	// Records that would keep more than maxShare of their space stay as they are.
 	maxShare = 0.8
 )

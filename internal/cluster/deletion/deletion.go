@@ -26,6 +26,8 @@ type Limits struct {
 	// shrinks, only when other files do. Disk is the size of the disk, or 0 if both are unknown.
 	Capacity int64 `json:"capacity"`
 	Disk     int64 `json:"disk"`
+	// Columnar says that it writes version 2 of a compressed backlog, which takes about half the space.
+	Columnar bool `json:"columnar,omitempty"`
 	// Compresses says that it can compress a backlog. Backlog estimates how many bytes of records that may have.
 	Compresses bool  `json:"compresses,omitempty"`
 	Backlog    int64 `json:"-"`

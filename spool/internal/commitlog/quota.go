@@ -38,10 +38,10 @@ func (l *Log) RecordBytes(from, to int64) (n int64) {
 	return n
 }
 
-// CompressedBytes returns the bytes of records in the compressed files that end after a log offset.
-func (l *Log) CompressedBytes(after int64) (n int64) {
+// CompressedBytes returns the bytes of records in the compressed files.
+func (l *Log) CompressedBytes() (n int64) {
 	for _, f := range l.retained.Files() {
-		if f.Compressed > 0 && f.To > after {
+		if f.Compressed > 0 {
 			n += f.Bytes
 		}
 	}

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -55,7 +57,7 @@ func (x *Index) Find(ctx context.Context, q Query, into *commitlog.Records) (ind
 	found := make(map[int64]bool)
 	query := index.Query{Hash: index.Hash(text), Begin: q.Begin, End: q.End, TimeFalls: x.log.ClockStepAt() > x.log.Begin()}
 	var readErr error
-	err = x.files.Query(ctx, query, func(offset int64) bool {
+	visit := func(offset int64) (more bool) {
 		if found[offset] {
 			return true
 		}
@@ -65,9 +67,47 @@ func (x *Index) Find(ctx context.Context, q Query, into *commitlog.Records) (ind
 			readErr = fmt.Errorf("cannot read the record at %d, which may match: %w", offset, err)
 		}
 		return readErr == nil && into.Len() < max(q.Max, 1)
-	})
+	}
+	err = x.files.Query(ctx, query, visit)
+	// The list is read last, because a copy exists before the entries of its segment go.
+	for _, f := range slices.Backward(x.log.Retained().Files()) {
+		if f.Compressed > 0 && err == nil && readErr == nil && into.Len() < max(q.Max, 1) {
+			err = x.searchCompressed(ctx, f, &q, visit)
+		}
+	}
 	into.Reverse()
 	return x.indexed.Load(), cmp.Or(err, readErr)
+}
+
+// searchCompressed calls visit with the log offsets of a file's matching records, newest first, until it returns false.
+// The file's readers report any damage.
+func (x *Index) searchCompressed(ctx context.Context, f held.File, q *Query, visit func(offset int64) bool) error {
+	m, err := x.log.Retained().Acquire(f.From)
+	if errors.Is(err, held.ErrNoFile) { // deleted just now
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer m.Release()
+	for from, to := range m.Candidates(q.Topic, q.Key) {
+		var offsets []int64
+		m.Each(from, func(v *message.View) bool {
+			if v.PhysicalOffset() < to && q.matches(v) {
+				offsets = append(offsets, v.PhysicalOffset())
+			}
+			return v.PhysicalOffset()+int64(v.Size()) < to
+		}, func(held.Damage) bool { return true })
+		for _, offset := range slices.Backward(offsets) {
+			if !visit(offset) {
+				return nil
+			}
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // await waits up to a second for dispatch, and then until the dispatched records are indexed. It does
@@ -99,11 +139,16 @@ func (x *Index) addIfMatching(offset int64, q *Query, into *commitlog.Records) (
 	defer segment.CatchFault(&err)
 	var v message.View
 	err = x.log.Reader.Record(offset, into, &v)
-	if err != nil || string(v.Topic()) != q.Topic || offset < x.queues.DeletedAt(q.Topic) {
+	if err != nil || !q.matches(&v) || offset < x.queues.DeletedAt(q.Topic) {
 		return false, err
 	}
-	if t := v.StoreTimestamp(); t < q.Begin || t > q.End {
-		return false, nil
+	into.Add(v.Bytes())
+	return true, nil
+}
+
+func (q *Query) matches(v *message.View) bool {
+	if t := v.StoreTimestamp(); t < q.Begin || t > q.End || string(v.Topic()) != q.Topic {
+		return false
 	}
 	equals := func(property string) bool {
 		value, ok := message.Property(v.Properties(), property)
@@ -111,15 +156,11 @@ func (x *Index) addIfMatching(offset int64, q *Query, into *commitlog.Records) (
 	}
 	switch q.Kind {
 	case Tag:
-		ok = equals(message.PropertyTags)
+		return equals(message.PropertyTags)
 	case UniqueKey:
-		ok = equals(message.PropertyUniqueKey)
+		return equals(message.PropertyUniqueKey)
 	default:
 		keys, _ := message.Property(v.Properties(), message.PropertyKeys)
-		ok = equals(message.PropertyUniqueKey) || !commitlog.EachKey(keys, func(key []byte) bool { return string(key) != q.Key })
+		return equals(message.PropertyUniqueKey) || !commitlog.EachKey(keys, func(key []byte) bool { return string(key) != q.Key })
 	}
-	if ok {
-		into.Add(v.Bytes())
-	}
-	return ok, nil
 }

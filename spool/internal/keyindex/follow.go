@@ -7,7 +7,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/spool/held"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -84,11 +83,6 @@ func (x *Index) Step() (more bool, err error) {
 	}
 	x.rewindLocked()
 	if base := x.log.Base(); x.indexed.Load() < base {
-		for _, f := range x.log.Retained().Files() {
-			if f.Compressed > 0 && f.To > x.indexed.Load() {
-				return true, x.addCompressed(f)
-			}
-		}
 		x.indexed.Store(base)
 		x.removeOld()
 	}
@@ -139,27 +133,6 @@ func (x *Index) addRecords(from, to int64) (next int64, err error) {
 	return next, errors.Join(err, addErr)
 }
 
-// addCompressed indexes the next records of a compressed file. Its readers report any damage.
-func (x *Index) addCompressed(f held.File) error {
-	var addErr error
-	left := stepBytes
-	err := x.log.Reader.ScanRetained(f, x.indexed.Load(), func(v *message.View) bool {
-		addErr = x.addRecord(v)
-		if addErr == nil {
-			x.indexed.Store(v.PhysicalOffset() + int64(v.Size()))
-			left -= v.Size()
-		}
-		return addErr == nil && left > 0
-	}, nil)
-	if errors.Is(err, held.ErrNoFile) { // deleted just now
-		return nil
-	}
-	if err == nil && addErr == nil && left > 0 {
-		x.indexed.Store(max(f.To, x.indexed.Load()))
-	}
-	return errors.Join(err, addErr)
-}
-
 func (x *Index) addRecord(v *message.View) error {
 	commitlog.ScanKeys(&x.keys, v.Topic(), v.Properties())
 	if len(x.keys.Hashes) == 0 || v.SysFlag().Transaction() == message.TransactionRollback {
@@ -170,6 +143,5 @@ func (x *Index) addRecord(v *message.View) error {
 
 // behind estimates the bytes of records before a log offset that are not indexed yet.
 func (x *Index) behind(end int64) int64 {
-	from := x.indexed.Load()
-	return x.log.CompressedBytes(from) + x.log.RecordBytes(from, end)
+	return x.log.RecordBytes(x.indexed.Load(), end)
 }

@@ -1,6 +1,6 @@
 // Package keyindex finds messages by key, unique key or tag. It follows the dispatcher through the
 // commit log and adds each record's keys to the files of package index. Messages never wait for it,
-// and whatever the files lack is added from the log.
+// and whatever the files lack is added from the log. The files cover the segments; a compressed backlog has its own filters.
 //
 // Queries compare the real key, topic and time, so collisions and bad entries give no wrong results.
 //
@@ -117,7 +117,7 @@ func (x *Index) Recover() error {
 		}
 	}
 	x.removeOld()
-	x.indexed.Store(max(next, x.log.Begin()))
+	x.indexed.Store(max(next, x.log.Base()))
 	x.recovered = true
 	return nil
 }

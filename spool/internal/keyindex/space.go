@@ -47,26 +47,5 @@ func (x *Index) Trim() bool {
 	return x.files.Files() < files
 }
 
-// These bound the entries that the stored records can account for.
-const keysPerRecord, logBytesPerKey = 4, 100
-
-// removeOld deletes the files that index neither the segments nor a compressed backlog. Files can only go oldest
-// first, so a few old records would keep the keys of all that came and went after them. Such records lose their keys.
-func (x *Index) removeOld() {
-	base, files := x.log.Base(), x.log.Retained().Files() // in this order, because a copy exists before its segment goes
-	allowed := int64(compact.Entries) + x.log.RecordBytes(base, x.log.End())/logBytesPerKey
-	for _, f := range files {
-		allowed += f.Records * keysPerRecord
-	}
-	for _, f := range files {
-		if f.Compressed == 0 {
-			continue
-		}
-		x.files.RemoveBefore(f.From)
-		if x.files.Entries() <= allowed {
-			return
-		}
-		allowed -= f.Records * keysPerRecord
-	}
-	x.files.RemoveBefore(base)
-}
+// removeOld deletes the files that index no segment.
+func (x *Index) removeOld() { x.files.RemoveBefore(x.log.Base()) }

@@ -37,13 +37,15 @@ func anyCompressed(files []held.File) bool {
 	return slices.ContainsFunc(files, func(f held.File) bool { return f.Compressed > 0 })
 }
 
-// mayCompress reports whether all replicas compress. One that does not could not hold the longer backlog.
+// mayCompress reports whether all replicas compress and, for a leader, as densely. Another could not hold the longer backlog.
 func (m *Manager) mayCompress() bool {
 	if !m.o.Compress || m.o.PeerLimits == nil {
 		return m.o.Compress
 	}
 	peers, waiting := m.o.PeerLimits()
-	return (!waiting || m.follower()) && !slices.ContainsFunc(peers, func(l deletion.Limits) bool { return !l.Compresses })
+	return (!waiting || m.follower()) && !slices.ContainsFunc(peers, func(l deletion.Limits) bool {
+		return !l.Compresses || !l.Columnar && !m.follower()
+	})
 }
 
 // compressionDue reports whether space is short because of a backlog. Until then a store gets its space back without

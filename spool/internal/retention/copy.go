@@ -76,7 +76,7 @@ func (m *Manager) copyRetained(from, to int64, compress bool, records held.Sourc
 		sampler.samples[from] = f // a sample that was too hopeful must not cause another try
 	}
 	if sizes(f).Share() == 1 {
-		f.Records, f.Compressed = 0, 0
+		f.Records, f.Compressed, f.Columnar = 0, 0, false
 	}
 	// The result can equal the existing file if a damaged entry made it look emptier than it is.
 	if err == nil && !slices.Contains(m.retained.Files(), f) {

@@ -37,7 +37,7 @@ func (m *Manager) Limits() deletion.Limits { return m.limitsOn(m.sample.Load().d
 func (m *Manager) limitsOn(d disk) deletion.Limits {
 	policy := m.Policy()
 	limits := deletion.Limits{Clock: m.dir.Now().UnixMilli(), MaxAge: policy.MaxAge, MaxBytes: m.o.MaxBytes}
-	limits.Compresses, limits.Backlog = m.o.Compress, m.Outlook().Bytes
+	limits.Compresses, limits.Columnar, limits.Backlog = m.o.Compress, m.o.Compress, m.Outlook().Bytes
 	if d.total == unlimitedBytes || m.capacity.bytes.Load() > 0 { // it reports no size
 		return limits
 	}
