@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
@@ -58,7 +59,7 @@ func (s *Spool) Run(ctx context.Context) error {
 
 // stop shuts down cleanly. A power cut at any step only causes a recovery at the next start.
 func (s *Spool) stop() (err error) {
-	defer func() { err = errors.Join(err, s.Close()) }()
+	defer func() { err = errors.Join(err, s.close(err == nil)) }()
 	s.log.StopAppends()
 	if err := s.log.Flush(context.Background()); err != nil {
 		return err
@@ -79,6 +80,9 @@ func (s *Spool) stop() (err error) {
 	if err := s.checkpoints.save(); err != nil {
 		return err
 	}
+	if err := s.shrinkQueues(); err != nil {
+		s.o.Logger.Warn(cannotShorten, "err", err)
+	}
 	s.retention.SaveClock()
 	if s.checkpoints.Offset() < s.log.End() || s.o.Role == Follower {
 		return nil // as after a crash: uncommitted records follow the checkpoint, or the leader has more
@@ -86,8 +90,27 @@ func (s *Spool) stop() (err error) {
 	return s.dir.MarkStopped()
 }
 
+const cannotShorten = "cannot shorten the store's sparse files; a copy may fit on this disk only with its holes"
+
+// shrinkQueues closes the holes that deleted messages have left in packed queues, for a few seconds at most.
+func (s *Spool) shrinkQueues() error {
+	for began := time.Now(); time.Since(began) < 5*time.Second; {
+		moved, err := s.queues.Shrink()
+		if !moved {
+			return err
+		}
+		if err := s.checkpoints.save(); err != nil {
+			return err
+		}
+	}
+	return context.DeadlineExceeded
+}
+
 // Close releases a spool that is not running. It leaves the store as a crash would, so the next Open recovers.
-func (s *Spool) Close() error {
+func (s *Spool) Close() error { return s.close(false) }
+
+// close closes the parts. synced says that their files are durable.
+func (s *Spool) close(synced bool) error {
 	s.life.Lock()
 	defer s.life.Unlock()
 	if s.log != nil {
@@ -95,10 +118,20 @@ func (s *Spool) Close() error {
 	}
 	var errs []error
 	for _, part := range slices.Backward(s.parts) {
+		if part == s.dir && synced { // the last part, which holds the lock
+			s.cutHoles()
+		}
 		errs = append(errs, part.Close())
 	}
 	s.parts = nil
 	return errors.Join(errs...)
+}
+
+func (s *Spool) cutHoles() {
+	dirs := slices.Concat(keyindex.Dirs(), []string{commitlog.DirName, commitlog.SpareDir, consumequeue.FilesDir})
+	if err := s.dir.CutHoles(dirs...); err != nil {
+		s.o.Logger.Warn(cannotShorten, "err", err)
+	}
 }
 
 // whileOpen calls f and delays Close until it returns. After Close it returns ErrClosed, because the

@@ -229,6 +229,9 @@ func (s *Store) Sizes() (segmentBytes int64, entries int) {
 	if s.size%4096 == 0 {
 		segmentBytes = s.size
 	}
+	if slot := s.saved.Slot; slot != nil && slot.FileEntries > 0 { // a stop may have shortened the files
+		return segmentBytes, int(slot.FileEntries)
+	}
 	queues, err := s.Queues()
 	if err != nil {
 		return segmentBytes, 0

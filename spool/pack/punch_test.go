@@ -24,7 +24,7 @@ func (r *run) write(id int32, m *modelQueue, n int64) error {
 	return r.s.Write(r.queue(id), at, units)
 }
 
-// Freed chunks become holes and are used again, next to chunks that stay in use.
+// Freed chunks become holes and are used again, next to chunks that stay in use. Shrink then closes the holes.
 func TestPowerCutWhilePunchingHoles(t *testing.T) {
 	dir := t.TempDir()
 	disk, err := faultfs.New(dir)
@@ -71,8 +71,22 @@ func TestPowerCutWhilePunchingHoles(t *testing.T) {
 	must(r.write(1, r.now["topic/1"], (2*reserveChunks-2)*chunkUnits))
 	commit()
 	commit()
-	must(r.s.Close())
 	if holes == 0 || len(r.s.space.hollow) >= punched {
 		t.Errorf("%d holes were punched, and %d are left", holes, len(r.s.space.hollow))
+	}
+	m = r.now["topic/1"]
+	for ; m.min < m.max-chunkUnits; m.min++ {
+		delete(m.units, m.min)
+	}
+	r.s.Advance(r.queue(1), m.min)
+	for moved := true; moved; {
+		commit()
+		moved, err = r.s.Shrink(0)
+		must(err)
+	}
+	size, err := r.s.units.Size()
+	must(err, r.now.compare(r.s.Queues(), r.s.Read), r.s.Close())
+	if size > 3*chunkBytes {
+		t.Errorf("the file has shrunk to %d chunks", size/chunkBytes)
 	}
 }

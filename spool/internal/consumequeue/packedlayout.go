@@ -66,6 +66,18 @@ func (s *Store) PackIfWasteful() bool {
 	return true
 }
 
+// Shrink is pack.Store.Shrink, for a store that is stopping.
+func (s *Store) Shrink() (moved bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	layout, packed := s.files().(*packedLayout)
+	tolerable, known := s.dir.TolerableHoles()
+	if !packed || !known {
+		return false, nil
+	}
+	return layout.pack.Shrink(tolerable)
+}
+
 // packLocked changes to the packed layout. If that fails, the store keeps its files until the next Open.
 // The steps, and what a power cut after each leaves:
 //

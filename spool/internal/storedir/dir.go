@@ -64,6 +64,9 @@ func Open(fsys segment.FS, root string, c *clock.Clock, logger *slog.Logger) (*D
 	if err := d.checkFormat(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
+	if err := d.restoreHoles(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
 	if err := d.openState(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
