@@ -83,6 +83,10 @@ func (s *Spool) Cursors() []CursorInfo {
 	return infos
 }
 
+// RetainAll treats every message as unread until the spool is closed, so that none is deleted under Options.KeepUnread.
+// Call it before Run.
+func (s *Spool) RetainAll() { s.queues.Cursors().RetainAll() }
+
 // RemoveCursors durably removes the cursors with that name from some queues.
 func (s *Spool) RemoveCursors(name string, queues ...*Queue) error {
 	return s.whileOpen(func() error { return s.queues.Cursors().Remove(name, convertAll[consumequeue.Queue](queues)) })

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -21,6 +23,9 @@ func newSpoolImport() *cobra.Command {
 		Short: "Import exported messages into a stopped store",
 		Long: `Append the messages of an export to a stopped store. They get new offsets and store times, and keep their topic,
 queue, body, properties, keys and born time. An empty or missing directory becomes a new store.
+
+An import deletes no message, and leaves the disk's reserve free. If space is short, it compresses the messages
+in a sidecar's store. A new store counts as a sidecar's if DIR is named "sidecar".
 
 The whole file is checked first. Nothing is imported from a truncated or damaged file, unless --partial is given.
 If an import is interrupted, even by a power cut, run it again: it continues where it stopped and stores no message
@@ -48,8 +53,16 @@ twice. Its progress is kept in DIR/import-ID.json.`,
 		if store.SegmentBytes == 0 {
 			store.SegmentBytes = int64(size)
 		}
+		store.FS = nil // with its real free space, so that the reserve stays free
+		store.Logger = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: withoutTime}))
+		if isSidecarStore(args[1]) {
+			store.PackQueues, store.CompressBacklog = true, true
+		}
 		o := archive.ImportOptions{Path: args[0], Store: store, Partial: *partial, Progress: progress}
 		done, err := archive.Import(cmd.Context(), o)
+		if errors.Is(err, spool.ErrFull) {
+			return fmt.Errorf("%w; free some space and run the import again, which continues it", err)
+		}
 		if err != nil {
 			return err
 		}
@@ -64,6 +77,12 @@ twice. Its progress is kept in DIR/import-ID.json.`,
 		}{args[1], done.Frames, done.Earlier, done.Left != nil}, "%d messages are in %s, %d of them from before", done.Frames, args[1], done.Earlier)
 	})
 	return cmd
+}
+
+// isSidecarStore reports whether a sidecar has used a directory, or would by its default name.
+func isSidecarStore(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "edge.json"))
+	return err == nil || filepath.Base(dir) == configs.RoleSidecar
 }
 
 // fillable are the options for a directory that is a store of ours, or empty.

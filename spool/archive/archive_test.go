@@ -116,6 +116,21 @@ func exported(t testing.TB, n int) (dir, path string) {
 	return dir, path
 }
 
+func TestImportCompressesAndDeletesNothing(t *testing.T) {
+	const n = 3000
+	_, path := exported(t, n)
+	o := ImportOptions{Path: path, Store: options(t.TempDir())}
+	o.Store.MaxBytes = 320 << 10
+	if _, err := Import(t.Context(), o); !errors.Is(err, spool.ErrFull) {
+		t.Fatalf("an import that does not fit returns %v", err)
+	}
+	o.Store.CompressBacklog = true
+	_, err := Import(t.Context(), o)
+	if got := contents(t, o.Store.Dir); err != nil || !slices.Equal(got, bodies(0, n)) {
+		t.Errorf("the store has %d of %d messages: %v", len(got), n, err)
+	}
+}
+
 // TestGoldenFormat keeps the format as it is drawn.
 func TestGoldenFormat(t *testing.T) {
 	queue := int32(3)

@@ -24,8 +24,8 @@ import (
 // ImportOptions say what to import and where to.
 type ImportOptions struct {
 	Path string
-	// Store opens the store. Its limits should let everything stay that is in
-	// it.
+	// Store opens the store. With KeepUnread no message is deleted, and with CompressBacklog they are
+	// compressed when space is short. Otherwise its limits should let everything stay.
 	Store spool.Options
 	// Partial takes the whole messages of a damaged export; without it, nothing
 	// is taken of one.
@@ -161,6 +161,7 @@ func (m *importer) findUnnoted(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	store.RetainAll()
 	end := store.Stats().MaxOffset
 	if err := stop(ctx, store); err != nil {
 		return err
@@ -260,6 +261,7 @@ func (m *importer) store(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, closeFile())
 	}
+	store.RetainAll()
 	running, stopRunning := context.WithCancel(context.Background())
 	var g errgroup.Group
 	g.Go(func() error { return store.Run(running) })
@@ -292,10 +294,7 @@ func (m *importer) fill(ctx context.Context, store *spool.Spool, next func() (me
 		if len(m.pending) == 0 {
 			return nil
 		}
-		n, err := m.batch(store, &b)
-		if err == nil {
-			err = store.Append(&b)
-		}
+		n, err := m.append(ctx, store, &b)
 		if err == nil {
 			err = store.WaitDurable(ctx, b.End())
 		}
@@ -308,6 +307,26 @@ func (m *importer) fill(ctx context.Context, store *spool.Spool, next func() (me
 		}
 		if m.o.Progress != nil {
 			m.o.Progress(m.state.Done, m.total)
+		}
+	}
+}
+
+// append stores the next batch and returns its length. If the store is full, it tries again for as long as compression frees space.
+func (m *importer) append(ctx context.Context, store *spool.Spool, b *spool.Batch) (n int, err error) {
+	for copied := int64(-1); ; {
+		n, err = m.batch(store, b)
+		if err == nil {
+			err = store.Append(b)
+		}
+		if !errors.Is(err, spool.ErrFull) || copied == store.Stats().CopiedBytes {
+			return n, err
+		}
+		copied = store.Stats().CopiedBytes
+		// A pass frees index files last, so only the next one sees that space.
+		for range 2 {
+			if err := store.Retain(ctx); err != nil {
+				return 0, err
+			}
 		}
 	}
 }

@@ -85,15 +85,16 @@ func (q *Queue) cursor(name string) *Cursor {
 
 // A CursorSet is all cursors of a Store, and their files. Its methods may be called concurrently.
 type CursorSet struct {
-	store    *Store
-	dirty    atomic.Bool
-	diskFull atomic.Bool // the last save failed for lack of space
-	moved    wake.Signal
-	hurry    wake.Signal               // ends a pause of RunSave
-	moves    atomic.Int64              // messages passed since the last save began
-	movedFar wake.Signal               // moves has reached fewMoves
-	savedAt  atomic.Pointer[time.Time] // when the last attempt to save ended
-	lost     atomic.Int64              // messages deleted before a cursor read them
+	store     *Store
+	dirty     atomic.Bool
+	retainAll atomic.Bool
+	diskFull  atomic.Bool // the last save failed for lack of space
+	moved     wake.Signal
+	hurry     wake.Signal               // ends a pause of RunSave
+	moves     atomic.Int64              // messages passed since the last save began
+	movedFar  wake.Signal               // moves has reached fewMoves
+	savedAt   atomic.Pointer[time.Time] // when the last attempt to save ended
+	lost      atomic.Int64              // messages deleted before a cursor read them
 
 	progress       *progress.File // nil in a replicated store
 	progressFailed atomic.Bool
@@ -168,8 +169,18 @@ func (set *CursorSet) All() []*Cursor {
 	return set.all
 }
 
+// RetainAll gives every queue, also a later one, a placeholder at its oldest message.
+func (set *CursorSet) RetainAll() { set.retainAll.Store(true) }
+
 // Retaining is All plus the placeholders.
 func (set *CursorSet) Retaining() []*Cursor {
+	if set.retainAll.Load() {
+		var all []*Cursor
+		for _, q := range set.store.All() {
+			all = append(all, newCursor("(all)", q, 0, q.StoredMin(), q.StoredMin()))
+		}
+		return all
+	}
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	if !set.store.follower() && time.Now().After(set.placeholdersEnd) {
