@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -26,10 +27,11 @@ type scenario struct {
 	ratio    float64           // of compression
 	measured float64           // ratio of the running sidecar's store; 0 if unknown
 	profiles map[string]string // in use, by upstream
+	inputs   map[string]string // as given, by stream
 }
 
 func newScenario(c *configs.Sidecar, link int64, ratio float64) *scenario {
-	s := &scenario{config: c, link: link, ratio: ratio, profiles: map[string]string{}}
+	s := &scenario{config: c, link: link, ratio: ratio, profiles: map[string]string{}, inputs: map[string]string{}}
 	s.Store = simulate.Store{
 		Bytes: int64(c.Store.MaxBytes), SegmentBytes: int64(c.Store.Segment), Index: c.Store.Index, FlushEvery: time.Duration(c.FlushWindow),
 	}
@@ -54,17 +56,22 @@ func (s *scenario) complete() simulate.Scenario {
 
 var secondsIn = map[string]float64{"s": 1, "m": 60, "h": 3600, "d": 86400}
 
-// addRate adds traffic that is given as STREAM=COUNT/UNIT:SIZE.
+// addRate adds traffic that is given as STREAM=COUNT/UNIT:SIZE[:INPUT].
 func (s *scenario) addRate(text string) error {
 	stream, rest, _ := strings.Cut(text, "=")
 	count, rest, _ := strings.Cut(rest, "/")
-	unit, size, _ := strings.Cut(rest, ":")
+	unit, rest, _ := strings.Cut(rest, ":")
+	size, input, _ := strings.Cut(rest, ":")
 	n, err1 := strconv.ParseFloat(count, 64)
 	body, err2 := configs.ParseSize(size)
 	if err1 != nil || err2 != nil || secondsIn[unit] == 0 {
 		return errors.New("want STREAM=COUNT/UNIT:SIZE, such as default=200/s:300B")
 	}
-	return s.add(stream, simulate.Flow{Rate: n / secondsIn[unit], RecordBytes: float64(body) + simulate.RecordOverhead})
+	if _, ok := inputCosts[input]; !ok && input != "" {
+		return fmt.Errorf("unknown input %q: want one of %s", input, strings.Join(slices.Sorted(maps.Keys(inputCosts)), ", "))
+	}
+	s.inputs[stream] = input
+	return s.add(stream, simulate.Flow{Rate: n / secondsIn[unit], RecordBytes: float64(body) + s.costOf(stream).record})
 }
 
 // addMeasured adds the traffic between two reports, and what the later one says of backlog, disk and links.

@@ -16,24 +16,34 @@ import (
 
 // What compression leaves of a message besides its body, fitted to the results of `make bench-edge`.
 const (
-	storedOverhead = 20  // in a store
 	drainOverhead  = 12  // in a backlog's batch
 	liveOverhead   = 42  // in a request of its own, with the response
 	packetOverhead = 226 // of each write to a gateway: three packets with TLS and WebSocket
 )
 
+// What a store saves of a message, because it compresses numbers better than a link does.
+const (
+	numberSavings = 10 // of a body that compresses, and at most 60 % of it
+	batchSavings  = 4  // of the times and offsets, in a large batch
+)
+
 // compressedBody returns what is left of a body, by --compression or else by the ratio of the running sidecar's store.
 func (s *scenario) compressedBody(f *simulate.Flow) float64 {
 	if s.ratio == 1 && s.measured > 1 {
-		return max(f.RecordBytes/s.measured-deletion.DerivedBytes-storedOverhead, 0)
+		return max(f.RecordBytes/s.measured-deletion.DerivedBytes-s.costOf(f.Policy.Name).stored+numberSavings, 0)
 	}
-	return max(f.RecordBytes-simulate.RecordOverhead, 0) / s.ratio
+	return max(f.RecordBytes-s.costOf(f.Policy.Name).record, 0) / s.ratio
 }
 
 // compress sets the space of a flow's messages in a full store, and their size when it drains.
 func (s *scenario) compress(f *simulate.Flow) {
 	if s.config.CompressBacklog {
-		record := deletion.Compressed{Records: 1, Before: int64(f.RecordBytes), After: int64(s.compressedBody(f)) + storedOverhead}
+		stored := s.compressedBody(f)
+		if s.ratio > 1 {
+			stored -= min(numberSavings, 0.6*stored)
+		}
+		stored += s.costOf(f.Policy.Name).stored - batchSavings*(1-1/float64(s.Store.Batch))
+		record := deletion.Compressed{Records: 1, Before: int64(f.RecordBytes), After: int64(stored)}
 		f.StoreRatio = cmp.Or(s.measured, 1/record.Share())
 	}
 	switch {

@@ -41,6 +41,10 @@ estimates the link bytes of a normal day, with its linger. Nothing is changed.
 Limits come from the configuration. Traffic is given with --rate, or else measured at the running sidecar,
 whose backlog, free disk and store's compression ratio then count as well.
 
+A message's size depends on its input. A rate may end with :http, :http-key (with an Idempotency-Key), :rocketmq,
+:sdk (Sluice's Go SDK), :mqtt, :syslog or :tail. The default is tail, syslog or mqtt if the configuration
+directs that input to the stream, and otherwise http. Add the length of your own keys and properties to SIZE.
+
 The model assumes steady traffic, no resending of rejected messages, local groups that keep up, and a link for each
 upstream that resumes at once with a full budget. It ignores filters. Without a gateway, only a stream's own
 compression counts on the link. With one, the model assumes an upgraded core with one broker group.

@@ -51,6 +51,7 @@ func TestSimulateExitCodes(t *testing.T) {
 		"--rate default=100/s:1KiB --check":             1,
 		"--rate default=100":                            2,
 		"--rate default=NaN/s:1B":                       2,
+		"--rate default=1/s:1B:fax":                     2,
 		"--rate other=1/s:1B":                           2,
 		"--rate default=1/s:1B --rate default=1/s:1KiB": 2,
 		"--rate default=1/s:1B --offline 0":             2,
@@ -71,6 +72,16 @@ sidecar:
 `, "--json", "--rate=plant=1/s:1B", "--rate=local=1/s:1B", "--rate=default=1/s:1B"))
 	if got := fmt.Sprint(p.Streams[0].Upstreams, p.Streams[1].Upstreams, p.Streams[2].Upstreams); got != "[a b] [] [a]" {
 		t.Error(got)
+	}
+}
+
+func TestSimulateKnowsWhatAReadingOfEachInputTakes(t *testing.T) {
+	const config = "sidecar: {store: {max_bytes: 12MiB, segment: 1MiB}, max_message: 64KiB, inputs: {syslog: {udp: '127.0.0.1:5514'}}}"
+	for input, measured := range map[string]float64{"": 43, ":http": 36, ":http-key": 73, ":sdk": 56, ":mqtt": 37, ":tail": 52} {
+		p := predictionOf(t, simulated(t, config, "--json", "--compression=6", "--rate=default=10/s:102B"+input))
+		if each := 12 << 20 / float64(p.Streams[0].Held); each < 0.9*measured || each > 1.1*measured {
+			t.Errorf("input %q: %.0f bytes each, but %.0f were measured", input, each, measured)
+		}
 	}
 }
 
