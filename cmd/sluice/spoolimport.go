@@ -54,7 +54,7 @@ twice. Its progress is kept in DIR/import-ID.json.`,
 			store.SegmentBytes = int64(size)
 		}
 		store.FS = nil // with its real free space, so that the reserve stays free
-		store.Logger = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: withoutTime}))
+		store.Logger = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelError, ReplaceAttr: withoutTime}))
 		if isSidecarStore(args[1]) {
 			store.PackQueues, store.CompressBacklog = true, true
 		}
