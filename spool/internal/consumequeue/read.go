@@ -117,6 +117,9 @@ func (r *reader) read(end int64, into *commitlog.Records) error {
 			r.status, r.at = OffsetFoundNull, min(end, s.files().afterMissing(q, r.at))
 			return nil
 		}
+		if n == 0 && errors.Is(err, fs.ErrNotExist) && r.at < q.StoredMin() {
+			return nil // retention has overtaken the read
+		}
 		if n == 0 {
 			s.readFailed(q, r.at, err)
 			return err

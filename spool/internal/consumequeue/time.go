@@ -75,7 +75,7 @@ func (s *Store) searchTime(q *Queue, lo, hi, ms int64, upper bool) (at int64, ok
 func (s *Store) FirstStoreTime(q *Queue, from, to int64) int64 {
 	from = max(from, q.Min())
 	ms, err := s.firstStoreTime(q, from, min(to, q.MaxFor(from, 1)))
-	if err != nil {
+	if err != nil && from >= q.StoredMin() { // otherwise retention has deleted entries meanwhile
 		s.readFailed(q, from, err)
 	}
 	return ms
