@@ -14,11 +14,11 @@ sidecar:
   upstreams: {core: {kind: rocketmq, url: "wss://core.example.com"}}
 `
 	for args, want := range map[string]struct{ link, disk float64 }{ // bytes for each reading
-		"":                {370, 163},
-		"--compression=6": {285, 78},
+		"":                {370, 134},
+		"--compression=6": {285, 36},
 		"--compression=6 --set=sidecar.upstreams.core.linger=1s --set=sidecar.compress_backlog=false": {82, 322},
 	} {
-		p := predictionOf(t, simulated(t, config, strings.Fields("--json --offline=30d --rate=default=10/s:102B "+args)...))
+		p := predictionOf(t, simulated(t, config, strings.Fields("--json --offline=60d --rate=default=10/s:102B "+args)...))
 		link, disk := float64(p.DailyLinkBytes["core"])/864_000, (1<<30)/float64(p.Streams[0].Held)
 		if math.Abs(link/want.link-1) > 0.05 || math.Abs(disk/want.disk-1) > 0.05 {
 			t.Errorf("%q: %.0f link bytes and %.0f disk bytes, want %v", args, link, disk, want)
