@@ -20,7 +20,7 @@ func (m *Manager) shortSegments() bool { return m.segments.Quota() < m.segments.
 // updateQuota sets the quota to the configured segment size. If fewer than four such segments fit
 // into the disk space available to the log, the quota is at most a sixteenth of that space: the disk is
 // checked before each segment, and a fast producer must not use up the reserve within one.
-// Segments also shrink with what a compressed backlog leaves of MaxBytes, because the last two are never compressed.
+// Segments also shrink with what retained records leave of MaxBytes: only whole ones fit, and the last two are never compressed.
 func (m *Manager) updateQuota() {
 	wanted := min(m.log.WantedSegmentBytes(), m.segments.Size())
 	quota := wanted
@@ -32,7 +32,7 @@ func (m *Manager) updateQuota() {
 	if free, total, err := m.space(); err == nil {
 		fit(m.segments.Usage().Allocated+free-m.reserveFor(free, total, 0), 16)
 	}
-	if m.o.MaxBytes > 0 && anyCompressed(m.retained.Files()) {
+	if m.o.MaxBytes > 0 && m.retained.Bytes() > 0 {
 		fit(max(m.o.MaxBytes-m.heldBytes(), m.o.MaxBytes/8), 4)
 	}
 	m.segments.SetQuota(quota)
