@@ -10,17 +10,17 @@ import (
 	"github.com/sluicemq/sluice/test/soak/ledger"
 )
 
-// laggingGroup leaves the commands of the steady edge unread until the readings of their time have been deleted.
+// laggingGroup leaves the readings of the steady edge unread until the commands of their time have been deleted.
 // No stream names it, so only the order in which the spool frees space protects it.
 const laggingGroup = "lagging"
 
 // A laggard is the state of that group.
 type laggard struct {
-	committed ledger.Offsets // with those of the readings at that time; nil while the group does not exist
+	committed ledger.Offsets // with those of the commands at that time; nil while the group does not exist
 	oldest    ledger.Offsets // where the queues began at the last check
 }
 
-// deletedInOrder checks that the steady edge has deleted only for lack of space, and no unread command.
+// deletedInOrder checks that the steady edge has deleted only for lack of space, and no unread reading.
 func (s *soak) deletedInOrder(time.Time) error {
 	for _, at := range s.edges {
 		if at.kind == steady {
@@ -42,7 +42,7 @@ func (at *site) checkDeletions() error {
 	l.oldest = oldest
 	due := l.committed == nil
 	for queue, offset := range l.committed {
-		if queue.Topic == commands && oldest[queue] > offset {
+		if queue.Topic == readings && oldest[queue] > offset {
 			at.fatalf("%s has deleted the unread offsets %d to %d of %v", at.name, offset, oldest[queue], queue)
 		}
 		due = due || oldest[queue] > offset
@@ -58,12 +58,12 @@ func (at *site) commitLaggard() error {
 	defer cancel()
 	position := at.consumer.position()
 	at.laggard.committed = nil
-	queues, err := at.sdk.Queues(ctx, commands)
+	queues, err := at.sdk.Queues(ctx, readings)
 	if err != nil {
 		return err
 	}
 	for _, q := range queues {
-		if err := at.sdk.CommitOffset(ctx, laggingGroup, q, position[ledger.Queue{Topic: commands, Number: q.QueueID}]); err != nil {
+		if err := at.sdk.CommitOffset(ctx, laggingGroup, q, position[ledger.Queue{Topic: readings, Number: q.QueueID}]); err != nil {
 			return err
 		}
 	}
