@@ -28,7 +28,7 @@ func (t *timer) storeAnew(ctx context.Context) (more bool, err error) {
 	return more, err
 }
 
-// copyBefore stores one batch of the messages before a log offset anew. freeing says that their files have to go.
+// copyBefore stores one batch of the messages before a log offset again. freeing says that their files have to go.
 func (t *timer) copyBefore(ctx context.Context, before int64, freeing bool) (more bool, err error) {
 	from := max(t.passed.gone, t.queue.Min())
 	r := t.o.Spool.Read(t.queue, from, spool.Limit{Messages: batchMessages, Bytes: batchBytes}, nil, &t.records)

@@ -18,7 +18,7 @@ import (
 // with a new due time when a step has separated the two:
 //
 //	step forward   the message seems due, and its release is that copy (deliver.go)
-//	step back      all messages up to the last such one are stored anew, as for retention (roll.go)
+//	step back      all messages up to the last such one are stored again, as for retention (roll.go)
 //
 // So a power cut leaves what it leaves of those two appends: either the message or its copy waits.
 
@@ -107,8 +107,8 @@ func (t *timer) postpone(m *message.Message) bool {
 type prolonged struct {
 	wall     nodeclock.Setting // at the last look
 	from, to int64             // queue offsets that are yet to be examined
-	before   int64             // log offset before which messages are to be stored anew, or 0
-	recalled map[int64]bool    // due times that have a recall; nil while nothing is stored anew
+	before   int64             // log offset before which messages are to be stored again, or 0
+	recalled map[int64]bool    // due times that have a recall; nil while nothing is stored again
 }
 
 // earlierDue returns the true due time of a waiting message, if that is earlier than its unit's.
