@@ -8,10 +8,11 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// unread tells the spool what local consumer groups still need. Commands are the last to go.
+// unread tells the spool what local consumers still need. Commands are the last to go.
 func (s *Sidecar) unread() []spool.Unread {
 	downlinks := s.Settings().downlinks(s.edge.ID())
-	return s.engine.Unread(func(topic string) bool { return receives(downlinks, topic) })
+	byGroups := s.engine.Unread(func(topic string) bool { return receives(downlinks, topic) })
+	return append(byGroups, s.commands.Awaited()...)
 }
 
 // receives reports whether a downlink stores its messages in a local topic.

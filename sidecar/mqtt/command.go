@@ -44,6 +44,12 @@ func (c *command) queued(n int) {
 	}
 }
 
+func (c *command) sent() {
+	if c != nil {
+		c.o.Commands.Sent(c.Stamp)
+	}
+}
+
 // end records what has become of one subscriber's copy.
 func (c *command) end(state outcome.State) {
 	switch {

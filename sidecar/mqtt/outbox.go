@@ -111,6 +111,7 @@ func (o *outbox) restore(d delivery) {
 	if o.chargeLocked(int64(d.size())); d.id == 0 {
 		o.waiting = append(o.waiting, d)
 	} else {
+		d.Command.sent()
 		o.inFlight, o.lastID = append(o.inFlight, d), d.id
 	}
 }
@@ -171,6 +172,7 @@ func (o *outbox) takeLocked(batch []delivery, limit int) []delivery {
 			o.discardLocked(&d)
 			continue
 		}
+		d.Command.sent()
 		switch {
 		case d.qos == 0:
 			o.discardLocked(&d)

@@ -99,7 +99,7 @@ func TestStatesOfCommandsOutlastBothEnds(t *testing.T) {
 		s.shop.Stop()
 		s.store = t.TempDir()
 		s.run()
-		s.wantStates("consumed refused expired expired missed stored")
+		s.wantStates("consumed refused expired expired missed unknown")
 	})
 }
 
@@ -161,6 +161,32 @@ func TestSubscribersAndEventReadersConsumeCommands(t *testing.T) {
 			fixture.Must(t, err)
 		}
 		s.wantStates("consumed consumed refused")
+		fixture.Must(t, valve.conn.Close())
+		time.Sleep(time.Second)
+		s.command("a", "while the valve is off", "2s")
+		s.wantStates("expired")
+	})
+}
+
+//test:long
+func TestARestoredEdgeUndoesNoConsumption(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, backup := startCommanded(t), t.TempDir()
+		s.command("a", "open", "30s")
+		s.wantStates("stored")
+		s.shop.Stop()
+		fixture.Must(t, os.CopyFS(backup, os.DirFS(s.store)))
+		s.run()
+		s.command("a", "close", "10s")
+		s.wantStates("stored stored")
+		s.local.messages(pull("tills", "commands", "*"))
+		s.local.commit("tills", "commands", 2)
+		s.wantStates("consumed consumed")
+		s.shop.Stop()
+		time.Sleep(time.Minute)
+		s.store = backup
+		s.run()
+		s.wantStates("consumed consumed")
 	})
 }
 

@@ -22,7 +22,7 @@ const (
 // notes explain the states that an edge reports.
 var notes = map[outcome.State]string{
 	outcome.Unknown:  "the edge has passed it, and does not know what became of it",
-	outcome.Untraced: "it has expired or was deleted at the edge, which cannot tell whether it was consumed before",
+	outcome.Untraced: "it has expired, was deleted or was lost with the store of the edge, which cannot tell whether it was consumed before",
 	outcome.Expired:  "its time to live ended before all consumers had it",
 	outcome.Refused:  "the edge cannot store it, or a consumer has rejected it",
 	outcome.Missed:   "it was deleted, dropped or skipped before all consumers had it",
@@ -127,7 +127,7 @@ func (s *Service) setState(c *outcome.Command, r *receiver, q *spool.Queue, unfe
 		c.State = report.Ranges.At(c.Offset)
 		c.Note = notes[c.State]
 	case c.Offset < d.Committed[c.Queue]:
-		c.Note = "the edge has passed it without a report, as older releases do, so it is stored unless it has expired or was refused"
+		c.Note = "the downlink has passed it without a report, because its release sends none or an operator has reset it"
 	case c.Offset < d.PulledTo[c.Queue] && unfetched != outcome.Waiting:
 		c.Note = "it was on its way to the edge, which has not confirmed it"
 	default:

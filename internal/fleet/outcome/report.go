@@ -3,7 +3,6 @@ package outcome
 import (
 	"encoding/json"
 	"errors"
-	"math"
 )
 
 // FieldAccepted in the response to a commit says that the broker keeps the Report in its body.
@@ -28,14 +27,26 @@ func ParseReport(body []byte) (r Report, err error) {
 	return r, err
 }
 
-// After returns r with valid ranges, which include those that an earlier store of the edge has reported.
-func (r Report) After(earlier Report) Report {
+// After returns r with valid ranges, which include those that an earlier store of the edge has reported. sameHistory says
+// that the offsets of the earlier report still mean the same commands. A restored edge then cannot undo their consumption.
+func (r Report) After(earlier Report, sameHistory bool) Report {
+	if earlier.Tags != r.Tags {
+		earlier.Ranges = nil
+	}
 	var all Ranges
-	if earlier.Tags == r.Tags {
-		all = earlier.Ranges.With(min(r.Start, r.Next), math.MaxInt64, Unknown)
+	for _, old := range earlier.Ranges {
+		if old.State == Stored { // in a store that is gone
+			old.State = Untraced
+		}
+		all = all.extended(Range{old.From, min(old.To, r.Start, r.Next), old.State})
 	}
 	for _, added := range r.Ranges {
 		all = all.With(added.From, min(added.To, r.Next), added.State)
+	}
+	for _, old := range earlier.Ranges {
+		if sameHistory && old.State == Consumed {
+			all = all.With(old.From, old.To, Consumed)
+		}
 	}
 	r.Ranges = all
 	return r

@@ -9,7 +9,7 @@ func FuzzReportedRangesStaySortedAndBounded(f *testing.F) {
 		if err != nil {
 			return
 		}
-		all := r.After(Report{Next: 5, Ranges: Ranges{{0, 5, Consumed}}}).Ranges
+		all := r.After(Report{Next: 5, Ranges: Ranges{{0, 5, Consumed}}}, false).Ranges
 		for i, each := range all {
 			if i == maxRanges || each.From >= each.To || each.To > r.Next || i > 0 && each.From < all[i-1].To || all.At(each.From) != each.State {
 				t.Fatalf("%s gives %v", text, all)

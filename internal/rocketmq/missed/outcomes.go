@@ -11,11 +11,12 @@ import (
 
 // Reported keeps an edge's report on its commands in a queue.
 func (s *Subscription) Reported(queue int32, r outcome.Report) {
+	sameHistory := s.reportIsCurrent(queue)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reportedAt = time.Now()
 	earlier, known := s.record.Outcomes[queue]
-	r = r.After(earlier)
+	r = r.After(earlier, sameHistory)
 	if known && reflect.DeepEqual(r, earlier) {
 		return
 	}
@@ -24,6 +25,16 @@ func (s *Subscription) Reported(queue int32, r outcome.Report) {
 	all[queue], s.record.Outcomes = r, all
 	s.changedLocked()
 	s.table.saver.Changed()
+}
+
+// reportIsCurrent reports whether the queue still has the very message with which the edge's last report ends. A report
+// that names none cannot be checked.
+func (s *Subscription) reportIsCurrent(queue int32) bool {
+	s.mu.Lock()
+	last := s.record.Outcomes[queue]
+	s.mu.Unlock()
+	store := s.table.o.Spool
+	return last.Stored != 0 && store.StoreTime(store.LookupQueue([]byte(s.key.topic), queue), last.Next-1) == last.Stored
 }
 
 // A Reader is a copy of what is known of a group in a topic.

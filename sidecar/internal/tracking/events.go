@@ -107,8 +107,18 @@ func (t *Tracker) Queued(stamp Stamp, n int) {
 	t.queued[stamp] += n
 	if t.queued[stamp] <= 0 {
 		delete(t.queued, stamp)
+		delete(t.sent, stamp)
 		t.events.Notify()
 	}
+}
+
+// Sent records that a queued command has gone to a subscriber, which may acknowledge it even after it has expired.
+func (t *Tracker) Sent(stamp Stamp) {
+	t.update(stamp, func(*Source, span) {
+		if t.queued[stamp] > 0 {
+			t.sent[stamp] = true
+		}
+	})
 }
 
 // Fed records the offsets before which an MQTT feed has queued a topic's messages for its subscribers.

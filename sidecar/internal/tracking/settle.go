@@ -52,6 +52,8 @@ func (s *Source) settle() bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	s.awaited = slices.DeleteFunc(slices.Clone(open), func(c command) bool { return t.queued[c.stamp()] == 0 })
+	s.awaited = slices.CompactFunc(s.awaited, func(a, b command) bool { return a.queue == b.queue })
 	if !complete {
 		return len(open) > 0
 	}
@@ -142,7 +144,7 @@ func (s *Source) stateLocked(c command, groups map[string]outcome.Position, retr
 	switch {
 	case given && !pending:
 		return outcome.Consumed
-	case c.expired && !queued && !s.wasReadLocked(c.from, c.to):
+	case c.expired && !t.sent[c.stamp()] && !s.wasReadLocked(c.from, c.to):
 		return t.expiredStateLocked(c.logOffset)
 	}
 	return outcome.Stored

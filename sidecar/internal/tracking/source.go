@@ -16,6 +16,7 @@ type Source struct {
 	tracker *Tracker
 	id      uint32
 	changed wake.Signal
+	awaited []command            // the first of each local queue that waits in an MQTT session; guarded by Tracker.mu
 	queues  map[int32]localQueue // guarded by Tracker.settling
 }
 

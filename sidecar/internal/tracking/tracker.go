@@ -64,6 +64,7 @@ type Tracker struct {
 	mu      sync.Mutex
 	content content
 	queued  map[Stamp]int      // copies in MQTT sessions
+	sent    map[Stamp]bool     // of those, the ones that have gone to a subscriber
 	feeds   map[string][]int64 // positions of MQTT feeds, by topic
 }
 
@@ -73,7 +74,7 @@ func Open(o Options) (*Tracker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the states of commands: %w", err)
 	}
-	t := &Tracker{o: o, events: wake.NewSignal(), queued: map[Stamp]int{}, feeds: map[string][]int64{}}
+	t := &Tracker{o: o, events: wake.NewSignal(), queued: map[Stamp]int{}, sent: map[Stamp]bool{}, feeds: map[string][]int64{}}
 	t.saver = state.NewSaver(state.SaverOptions{
 		Save: t.write, Delay: time.Second, Retry: maxPause, Logger: o.Logger, Subject: "the states of commands", Effect: "a restart would report older ones",
 	})
@@ -121,6 +122,18 @@ func (t *Tracker) Run(ctx context.Context) {
 			wake.Sleep(ctx, minPause)
 		}
 	}
+}
+
+// Awaited returns the commands that wait in MQTT sessions. They can be followed only while the spool has them too.
+func (t *Tracker) Awaited() (all []spool.Unread) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.content.Sources {
+		for _, c := range s.awaited {
+			all = append(all, spool.Unread{Topic: s.Topic, Queue: c.queue, From: c.offset, Rank: 1})
+		}
+	}
+	return all
 }
 
 // Close saves what consumers have done since Run has ended.
