@@ -135,9 +135,12 @@ models:
 race-build:
 	@CGO_ENABLED=1 flock Makefile $(call PRECOMPILE,-race)
 
+# Each of these needs one core for minutes under the race detector. They start first, so that no core is idle at the end.
+SLOWEST := ./test/forwarding ./sidecar ./sidecar/lanes ./spool ./cmd/internal/node ./upstream/internal/... ./test/sdk ./test/edgerole
+
 # The tests of test, long and models, under the race detector. Needs a C compiler.
 race: race-build
-	$(IN_MEMORY) $(RACE) $(PACKAGES)
+	$(IN_MEMORY) $(RACE) $(if $(filter ./...,$(PACKAGES)),$(SLOWEST)) $(PACKAGES)
 
 # lint, test, models and race for the packages that differ from the commit $(BASE), by default those with uncommitted changes.
 BASE ?= HEAD
