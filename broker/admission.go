@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -94,7 +95,8 @@ func (a *admission) admitTo(topic *topics.Topic, queueID int32) (*topics.Topic, 
 			return nil, 0, err
 		}
 	}
-	if queueID < 0 {
+	// The single queue of commands also serves programs that name one of the usual eight.
+	if queueID < 0 || topic.WriteQueueNums == 1 && topic.Mapping == nil && lookup.IsCommandTopic(name) {
 		queueID = rand.Int32N(max(topic.WriteQueueNums, 1))
 	}
 	if limit := max(topic.WriteQueueNums, topic.ReadQueueNums); queueID >= limit {

@@ -36,6 +36,7 @@ func startCommanded(t *testing.T) *commandedShop {
 func (s *commandedShop) run() {
 	s.inputs = s.last.Next().String()
 	s.shop = s.startShop(identity("a"), s.store, "sidecar.default_queues=1", "sidecar.max_message=4KiB", "access.unsigned_remote_operators=true",
+		"sidecar.store.segment=64KiB", "sidecar.store.max_bytes=256KiB",
 		"sidecar.downlinks.commands={upstream: core, from: commands, tags: 'all || {edge}'}", "sidecar.doors.http.listen="+s.inputs+":9801",
 		"sidecar.doors.mqtt={listen: '"+s.inputs+":1883', feeds: [{topic: commands, publish: valve}]}")
 	s.local = s.dial(s.newHost(), nil)
@@ -100,6 +101,23 @@ func TestStatesOfCommandsOutlastBothEnds(t *testing.T) {
 		s.store = t.TempDir()
 		s.run()
 		s.wantStates("consumed refused expired expired missed unknown")
+	})
+}
+
+func TestACommandWaitsForItsFirstConsumerThroughAFlood(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startCommanded(t)
+		req := send(protocol.SendMessageV2, "commands", "open", message.PropertyTags, "a")
+		set(req, "e", "7") // the queue id, of which the single queue accepts any
+		s.admin.must(req)
+		s.wantStates("stored")
+		for range 150 {
+			s.local.must(send(protocol.SendMessageV2, "readings", strings.Repeat("x", 3000)))
+			time.Sleep(100 * time.Millisecond)
+		}
+		s.local.messages(pull("tills", "commands", "*"))
+		s.local.commit("tills", "commands", 1)
+		s.wantStates("consumed")
 	})
 }
 

@@ -52,8 +52,7 @@ func (s *Source) settle() bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.awaited = slices.DeleteFunc(slices.Clone(open), func(c command) bool { return t.queued[c.stamp()] == 0 })
-	s.awaited = slices.CompactFunc(s.awaited, func(a, b command) bool { return a.queue == b.queue })
+	s.awaited = slices.CompactFunc(slices.Clone(open), func(a, b command) bool { return a.queue == b.queue })
 	if !complete {
 		return len(open) > 0
 	}

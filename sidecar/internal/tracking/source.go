@@ -16,7 +16,7 @@ type Source struct {
 	tracker *Tracker
 	id      uint32
 	changed wake.Signal
-	awaited []command            // the first of each local queue that waits in an MQTT session; guarded by Tracker.mu
+	awaited []command            // the first open one of each local queue; guarded by Tracker.mu
 	queues  map[int32]localQueue // guarded by Tracker.settling
 }
 

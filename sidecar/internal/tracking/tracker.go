@@ -124,7 +124,7 @@ func (t *Tracker) Run(ctx context.Context) {
 	}
 }
 
-// Awaited returns the commands that wait in MQTT sessions. They can be followed only while the spool has them too.
+// Awaited returns where the open commands begin. They may wait for a first consumer, or in an MQTT session.
 func (t *Tracker) Awaited() (all []spool.Unread) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
