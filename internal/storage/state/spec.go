@@ -121,6 +121,7 @@ var specs = []Spec{
 	{Name: "clock.json"},
 	{Name: "cursors.progress"},
 	{Name: "format.json"},
+	{Name: "holes.json"},
 	{Name: "lock"},
 	{Name: manifestName},
 	{Name: problemsName, Policy: Report, Effect: "losses that an earlier run found may not be listed", Fix: "Search the log for them"},
