@@ -29,7 +29,7 @@ func (e *edgeReplies) admit(conn *remoting.Conn, req *protocol.Command, h *proto
 	if !found || !e.admission.access.GivesEdge(id, request.Topic, request.Properties) {
 		return errNotGiven
 	}
-	// Clients differ in which value of a repeated property they use, so these two are written anew.
+	// Clients differ in which value of a repeated property they use, so these two are written again.
 	props := message.AppendPropertiesIf(nil, e.admission.withOrigin(conn, id.Edge, h.Properties), func(name []byte) bool {
 		return string(name) != message.PropertyReplyToClient && string(name) != message.PropertyCorrelationID
 	})

@@ -66,7 +66,7 @@ func TestLackOfSpaceDeletesOnlyTheOldestForwardedMessages(t *testing.T) {
 		e.retain()
 	}
 	oldest := e.oldest("events")
-	if oldest > 4*10 { // eight compressed segments count as one
+	if oldest > 4*16 { // sixteen compressed segments count as one
 		t.Errorf("one segment has replaced %d messages", oldest)
 	}
 	e.restart()

@@ -210,7 +210,9 @@ func (m *Manager) compactStep(deficit int64, urgent bool) (progress bool, err er
 		return err == nil, err
 	}
 	deletable := int64(math.MaxInt64) // the log offset before which unneeded messages may go
-	if deficit == 0 && !m.follower() {
+	// Whole files need no work in advance, so freeUnneeded deletes them when an append needs their space.
+	onDemand := !blocked && len(m.segments.Segments()) > 1 && m.oldestWithShare(files, 0, deletable) != nil
+	if (deficit == 0 || onDemand) && !m.follower() {
 		deletable = m.storeExpiry(0).before
 	}
 	unneeded := m.oldestWithShare(files, 0, deletable)
