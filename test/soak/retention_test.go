@@ -7,6 +7,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/test/soak/ledger"
 )
 
@@ -63,7 +64,11 @@ func (at *site) commitLaggard() error {
 		return err
 	}
 	for _, q := range queues {
-		if err := at.sdk.CommitOffset(ctx, laggingGroup, q, position[ledger.Queue{Topic: readings, Number: q.QueueID}]); err != nil {
+		offset := position[ledger.Queue{Topic: readings, Number: q.QueueID}]
+		if _, err := at.sdk.Pull(ctx, client.PullRequest{Queue: q, Group: laggingGroup, Offset: offset, Max: 1}); err != nil { // creates the group
+			return err
+		}
+		if err := at.sdk.CommitOffset(ctx, laggingGroup, q, offset); err != nil {
 			return err
 		}
 	}
