@@ -104,7 +104,7 @@ PRECOMPILE = $(if $(filter ./...,$(PACKAGES)),$(GO) list -export -f '{{""}}' $(1
 ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && exec \"\$$@\"' sh"
 
 PLAIN = $(IN_MEMORY) $(FEW_COLLECTIONS) $(TEST) -timeout 20m
-RACE = CGO_ENABLED=1 $(TEST) -race -timeout 30m -exec $(CURDIR)/test/race-exec
+RACE = CGO_ENABLED=1 $(TEST) -race -timeout 48m -exec $(CURDIR)/test/race-exec
 
 .PHONY: build dist test long models race-build check stress examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop destinations destinations-kafka conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-edge bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
@@ -136,6 +136,7 @@ race-build:
 	@CGO_ENABLED=1 flock Makefile $(call PRECOMPILE,-race)
 
 # Each of these needs one core for minutes under the race detector. They start first, so that no core is idle at the end.
+# The first one shares its core with other packages for most of the stage, which the time limit in RACE allows for.
 SLOWEST := ./test/forwarding ./sidecar ./sidecar/lanes ./spool ./cmd/internal/node ./upstream/internal/... ./test/sdk ./test/edgerole
 
 # The tests of test, long and models, under the race detector. Needs a C compiler.
