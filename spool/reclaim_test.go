@@ -190,7 +190,7 @@ func testHeldMessagesThatNobodyClaimsGo(t *testing.T) {
 	e := newEdge(t, 5, true)
 	e.outage(12)
 	e.restart("cursors.*")
-	time.Sleep(time.Hour)
+	time.Sleep(73 * time.Hour)
 	if e.retain(); e.s.Stats().HeldBytes > 0 {
 		t.Errorf("%v are left", e.s.log.Retained().Files())
 	}
@@ -207,6 +207,7 @@ func TestEarlierVersionsAreKeptFromHeldRecords(t *testing.T) {
 		t.Error("the format does not name them")
 	}
 	e.pass("events", 0)
+	e.endKeepTime()
 	if e.retain(); needs() {
 		t.Error("the format names them when they are gone")
 	}
