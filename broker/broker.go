@@ -138,7 +138,9 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 			return err
 		}
 	}
-	b.landed, err = landing.Open(landing.Options{Spool: sp, FS: o.FS, Path: path("landing.json"), Window: o.window(), Logger: o.Logger})
+	b.landed, err = landing.Open(landing.Options{
+		Spool: sp, FS: o.FS, Path: path("landing.json"), Window: o.window(), Replicated: o.Replication != nil, Logger: o.Logger,
+	})
 	if err != nil {
 		return err
 	}

@@ -165,7 +165,7 @@ func (t *Table) write() error {
 	t.size.Store(int64(len(s.Cursors) + len(s.Keys.Young) + len(s.Keys.Old) + len(s.Producers.Young) + len(s.Producers.Old)))
 	err := commit.Barrier(context.Background(), t.o.Spool)
 	if err == nil {
-		err = t.file.Save(state.JSON(s))
+		err = t.saveFile(s)
 	}
 	if err != nil {
 		return fmt.Errorf("save the landing cursors: %w", err)
@@ -173,6 +173,14 @@ func (t *Table) write() error {
 	t.saved.Store(s.Log)
 	t.saver.Include() // Claim needs any snapshot, and the others ask again if this one is too old
 	return nil
+}
+
+func (t *Table) saveFile(s snapshot) error {
+	save := func() error { return t.file.Save(state.JSON(s)) }
+	if t.awaited.Swap(false) {
+		return t.o.Spool.UseBallast(save)
+	}
+	return save()
 }
 
 func (t *Table) snapshot() snapshot {
@@ -201,14 +209,16 @@ func entryWord(entry []byte, i int) int64 {
 
 var errUnsaved = errors.New("the deduplication state must be saved first")
 
-// hold keeps marks that are in no snapshot, unless none can be written: a full disk gets its
-// room back only by deleting.
+// hold keeps marks that are in no snapshot. A store without replicas lets them go if none can be written: a full disk
+// gets its space back only by deleting, and the cursors stay in memory. A master with a full disk is about to be
+// replaced by a slave, which would have neither the marks nor the cursors.
 func (t *Table) hold(before int64) error {
 	if saved := t.saved.Load(); saved >= before || saved >= t.landed.Load() {
 		return nil
 	}
+	t.awaited.Store(t.o.Replicated)
 	t.saver.Soon()
-	if t.saver.Err() != nil {
+	if !t.o.Replicated && t.saver.Err() != nil {
 		return nil
 	}
 	return errUnsaved

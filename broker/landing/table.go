@@ -35,6 +35,7 @@ type Options struct {
 	Path       string // of the snapshot
 	MaxCursors int    // default 262144
 	Window     int    // the least number of Key cursors that are kept, and of Producer cursors; default DefaultWindow
+	Replicated bool   // other replicas follow the Spool's deletions
 	Logger     *slog.Logger
 }
 
@@ -61,6 +62,8 @@ type Table struct {
 	saved  atomic.Int64 // log offset of the snapshot; noSnapshot
 	landed atomic.Int64 // log offset behind the last mark
 	size   atomic.Int64 // bytes of the cursors in the last snapshot
+	// awaited says that a deletion cannot happen without the next snapshot, which may therefore use the ballast.
+	awaited atomic.Bool
 }
 
 type cursor struct {

@@ -7,6 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -194,6 +197,34 @@ func TestMarksAreHeldUntilTheyAreInASnapshot(t *testing.T) {
 	}
 	must(t, s.saver.Flush()) // saves only if a snapshot was asked for
 	must(t, s.hold(1<<20))
+}
+
+func TestFullMasterKeepsMarksThatItCannotSave(t *testing.T) {
+	for _, replicated := range []bool{false, true} {
+		dir := t.TempDir()
+		disk, err := faultfs.New(dir)
+		must(t, err)
+		s := open(t, disk, dir, spool.FlushSync)
+		s.o.Replicated = replicated
+		must(t, s.land(s.claim(mine).Ticket, 0, 2))
+		var full atomic.Bool
+		full.Store(true)
+		disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
+			if full.Load() && op.Kind == faultfs.Write && strings.Contains(op.Name, "landing") {
+				return &faultfs.Fault{Err: syscall.ENOSPC}
+			}
+			return nil
+		})
+		if err := s.saver.Save(); !segment.NoSpace(err) {
+			t.Fatalf("a save on the full disk returns %v", err)
+		}
+		if kept := s.hold(1<<20) != nil; kept != replicated {
+			t.Errorf("replicated: %t; the marks are kept: %t", replicated, kept)
+		}
+		full.Store(false)
+		must(t, s.saver.Flush())
+		must(t, s.hold(1<<20))
+	}
 }
 
 func FuzzMark(f *testing.F) {
