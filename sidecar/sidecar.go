@@ -194,6 +194,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		return nil, fmt.Errorf("open the RocketMQ input: %w", err)
 	}
 	s.engine = engine
+	sp.KeepFor(s.unread) // before the first append, which may delete
 	door.topics, door.address, door.ensure = engine.Topics(), engine.Advertised, queues.ensure
 	if err := s.openTopics(o, sp); err != nil {
 		return nil, err
@@ -214,7 +215,6 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.openDevices(o, sp); err != nil {
 		return nil, err
 	}
-	sp.KeepFor(s.unread)
 	s.openStatus(o, sp)
 	s.openHTTP(o)
 	return s, nil

@@ -76,6 +76,37 @@ func TestLackOfSpaceDeletesOnlyTheOldestForwardedMessages(t *testing.T) {
 	}
 }
 
+func TestDeferredDeletionKeepsEveryMessage(t *testing.T) {
+	for name, tighten := range map[string]func(*edge){
+		"age":       func(e *edge) { e.o.MaxAge = time.Minute },
+		"topic age": func(e *edge) { e.o.TopicMaxAge = func(string) (time.Duration, bool) { return time.Minute, true } },
+		"size":      func(e *edge) { e.o.MaxBytes = 2 * e.o.SegmentBytes },
+		"disk":      func(e *edge) { e.o.FS = &smallFS{e.ffs, 4 * e.o.SegmentBytes} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				e := newCompressingEdge(t, 8)
+				e.backlog(30)
+				e.pass("events", 0)
+				e.forward("telemetry", 1)
+				before := e.oldest("events")
+				tighten(e)
+				e.restart()
+				allow := e.s.DeferDeletion()
+				e.wait(time.Hour)
+				if oldest := e.oldest("events"); oldest != before {
+					t.Errorf("the queue's start has moved from %d to %d", before, oldest)
+				}
+				allow()
+				e.wait(time.Hour)
+				if e.oldest("events") == before {
+					t.Error("nothing is deleted afterwards")
+				}
+			})
+		})
+	}
+}
+
 func TestFewUnreadMessagesOutlastEverything(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newEdge(t, 16, true)

@@ -52,6 +52,10 @@ type Holder func(before int64) error
 // HoldBy adds a Holder.
 func (s *Spool) HoldBy(h Holder) { s.retention.AddHook(retention.Hook(h)) }
 
+// DeferDeletion keeps all messages, whatever the limits, until allow is called. A caller that runs the spool before
+// it has called HoldBy, KeepFor and WatchDeletions needs that.
+func (s *Spool) DeferDeletion() (allow func()) { return s.retention.DeferDeletion() }
+
 // Unread says from which offset on a local consumer has not read a queue.
 type Unread = retention.Unread
 

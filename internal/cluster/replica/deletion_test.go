@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -70,6 +71,34 @@ func TestMajorityOrLoneMasterDeletes(t *testing.T) {
 		h[0].sendMany("b", 70)
 		wantStart(rememberFor/2, start, false)
 		wantStart(rememberFor, start, true)
+	})
+}
+
+func TestMasterDeletesNothingBeforeItsServiceIsBuilt(t *testing.T) {
+	withGroup(t, 2, 2, func(g *group, h []*host) {
+		var needed atomic.Bool
+		needed.Store(true)
+		for _, host := range h {
+			host.o.Store.MaxAge = time.Second
+			host.atStart = func(s Store) {
+				time.Sleep(10 * time.Second)
+				s.Spool.HoldBy(func(int64) error {
+					if needed.Load() {
+						return errors.New("delayed messages wait")
+					}
+					return nil
+				})
+			}
+		}
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		sent := h[0].sendMany("a", segmentsOfMessages)
+		must(g.t, h[1].Promote(g.t.Context(), false))
+		g.awaitInSync(h[1], h[0])
+		h[1].wantMessages(sent)
+		h[0].wantMessages(sent)
+		needed.Store(false)
+		g.await("the new master deletes", func() bool { return h[1].Status().Start > 0 })
 	})
 }
 

@@ -155,7 +155,8 @@ type host struct {
 	g        *group
 	o        Options
 	dir      string
-	atStop   func() // if not nil, the last act of its service
+	atStart  func(Store) // if not nil, it builds its service
+	atStop   func()      // if not nil, the last act of its service
 	fs       *faultfs.FS
 	network  *hostNetwork
 	cancel   context.CancelFunc
@@ -175,7 +176,12 @@ func (h *host) open() (*Replica, error) {
 	o := h.o
 	h.network = &hostNetwork{host: h, dead: make(chan struct{})}
 	o.Network, o.Store.Dir, o.Store.FS, o.Store.Logger = h.network, h.dir, h.fs, o.Logger
-	o.NewService = func(s Store) (Service, error) { return testService{h, s}, nil }
+	o.NewService = func(s Store) (Service, error) {
+		if h.atStart != nil {
+			h.atStart(s)
+		}
+		return testService{h, s}, nil
+	}
 	o.NewStandby = func(Store) (Standby, error) { return testStandby{h}, nil }
 	return Open(o)
 }

@@ -205,6 +205,7 @@ func (m *master) runService() error {
 		m.merge(commits)
 	}
 	m.commitsMu.Unlock()
+	m.store.allowDeletion()
 
 	saved := r.meta.get()
 	r.log.Info("serving as master", "term", saved.Term, "epoch", saved.lastEpoch(), "log_end", sp.End())

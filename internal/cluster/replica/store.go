@@ -49,6 +49,8 @@ type store struct {
 	spool   *spool.Spool
 	source  *mirror.Source // nil on a slave
 	standby Standby
+	// allowDeletion ends the deferral of deletions on a master. Only its service knows which records are still needed.
+	allowDeletion func()
 	// incarnation is that of the previous opening, unless the log has become shorter.
 	incarnation string
 
@@ -76,6 +78,9 @@ func (r *Replica) openStore(role Role, open func(spool.Options) (*spool.Spool, e
 	var err error
 	if s.spool, err = open(o); err != nil {
 		return nil, err
+	}
+	if role == Master {
+		s.allowDeletion = s.spool.DeferDeletion()
 	}
 	s.incarnation = rand.Text()
 	if previous := r.store.Load(); previous != nil && previous.spool.End() <= s.spool.End() {

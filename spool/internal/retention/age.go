@@ -126,6 +126,9 @@ const topicAgeInterval = 10 * time.Second
 // hideExpiredByTopic hides the messages that are older than their topic's own limit, unless a cursor
 // retains them. They stay in the log until their segment is deleted.
 func (m *Manager) hideExpiredByTopic() {
+	if m.deferred.Load() {
+		return
+	}
 	// A follower does not know the cursors. Half an Interval allows for the jitter of the passes.
 	if m.o.TopicMaxAge == nil || m.follower() && m.o.KeepUnread || time.Since(m.topicAgesAt) < topicAgeInterval-Interval/2 {
 		return

@@ -119,7 +119,7 @@ func (m *Manager) pressure(urgent bool) pressure {
 // compactLocked runs one step if one is due, updates Shortage and reports progress. urgent means that
 // the caller needs a segment now.
 func (m *Manager) compactLocked(urgent bool) (progress bool) {
-	if !m.keepsUnread() {
+	if !m.keepsUnread() || m.deferred.Load() {
 		return false
 	}
 	p := m.pressure(urgent)

@@ -35,6 +35,15 @@ func (m *Manager) AddHook(hook Hook) {
 	h.all, h.releases = append(slices.Clip(h.all), hook), nil
 }
 
+// DeferDeletion keeps all messages until allow is called.
+func (m *Manager) DeferDeletion() (allow func()) {
+	m.Pause(func() { m.deferred.Store(true) })
+	return func() {
+		m.deferred.Store(false)
+		m.dir.SpaceCheck.Notify()
+	}
+}
+
 // ask returns the first reason to keep the records before an offset. It asks all hooks, because each
 // may need time. If there is no reason, the log must be durable up to copiesEnd before the deletion.
 //

@@ -84,9 +84,11 @@ type Manager struct {
 	policy atomic.Pointer[Policy]
 	ages   *ClockFile
 	hooks  hooks
-	gate   commitlog.Gate
-	runNow chan chan<- struct{}
-	idle   atomic.Pointer[chan struct{}] // nil unless the store is idle; closed after the next pass
+	// deferred is set while the hooks and KeepFor may be incomplete. No message is deleted or hidden then.
+	deferred atomic.Bool
+	gate     commitlog.Gate
+	runNow   chan chan<- struct{}
+	idle     atomic.Pointer[chan struct{}] // nil unless the store is idle; closed after the next pass
 
 	capacity capacity
 	sample   atomic.Pointer[diskSample]

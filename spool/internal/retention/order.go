@@ -37,7 +37,7 @@ func (m *Manager) freeUnneeded() error {
 // unneededFiles returns the files of retained records that stay only until their time ends or their space is wanted.
 func (m *Manager) unneededFiles() (unneeded []held.File) {
 	files := m.retained.Files()
-	if len(files) == 0 || !m.tracksNeeds() {
+	if len(files) == 0 || !m.tracksNeeds() || m.deferred.Load() {
 		return nil
 	}
 	if complete, _ := m.compactor.tally.update(); !complete { // compactStep reports an error

@@ -37,6 +37,9 @@ func (m *Manager) checkpointedOldest() (*segment.Segment, error) {
 		}
 		return nil, m.fullError(why)
 	}
+	if m.deferred.Load() {
+		return nil, m.fullError("nothing is deleted until the start is complete")
+	}
 	seg := segs[0]
 	if m.follower() && !m.leaderDeleted(seg.End()) {
 		return nil, m.fullError("the leader still has the oldest segment")
