@@ -27,7 +27,7 @@ func (b *Broker) Unread(important func(topic string) bool) (all []spool.Unread) 
 	for _, p := range b.missed.Positions() {
 		u := spool.Unread{Topic: p.Topic, Queue: p.Queue, From: b.pops.Settled(p.Topic, p.Group, p.Queue, p.Offset)}
 		if important(p.Topic) {
-			u.Rank = 1
+			u.Rank = spool.RankImportant
 		} else if p.Abandoned {
 			continue
 		}

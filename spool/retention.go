@@ -59,6 +59,9 @@ func (s *Spool) DeferDeletion() (allow func()) { return s.retention.DeferDeletio
 // Unread says from which offset on a local consumer has not read a queue.
 type Unread = retention.Unread
 
+// RankImportant is the Unread.Rank of commands and of other messages from a downlink. They outlast those of rank 0.
+const RankImportant = 1
+
 // KeepFor sets the only function that tells a spool with KeepUnread what its local consumers have not read. MaxAge does
 // not delete those messages, and a lack of space only after all others that no cursor retains. The function must not
 // read messages, append, or wait for a save.

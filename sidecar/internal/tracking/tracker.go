@@ -130,7 +130,7 @@ func (t *Tracker) Awaited() (all []spool.Unread) {
 	defer t.mu.Unlock()
 	for _, s := range t.content.Sources {
 		for _, c := range s.awaited {
-			all = append(all, spool.Unread{Topic: s.Topic, Queue: c.queue, From: c.offset, Rank: 1})
+			all = append(all, spool.Unread{Topic: s.Topic, Queue: c.queue, From: c.offset, Rank: spool.RankImportant})
 		}
 	}
 	return all

@@ -129,7 +129,8 @@ func (m *Manager) shrinkToLimit() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for m.overLimit(0) {
-		if m.deletePrepared(); !m.overLimit(0) || m.freeUnneeded() != nil {
+		m.deletePrepared()
+		if !m.overLimit(0) || m.freeUnneeded() != nil {
 			return
 		}
 	}
