@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/spool/internal/retention"
 )
 
 func (e *edge) oldest(topic string) int64 { return e.s.Queue(topic, 0).Min() }
@@ -132,6 +134,40 @@ func TestFewUnreadMessagesOutlastEverything(t *testing.T) {
 	})
 }
 
+func TestUncopiedMessagesGoOnlyIfThatEndsTheRejections(t *testing.T) {
+	for segments, wantKept := range map[int]bool{1: true, 8: false} {
+		e := newEdge(t, 0, true)
+		disk := &smallFS{e.ffs, 1000 * e.o.SegmentBytes}
+		e.o.FS = disk
+		e.restart()
+		e.unread = []Unread{{Topic: "local", Rank: RankImportant}}
+		e.must(e.send("local", 50))
+		e.forward("telemetry", segments)
+		e.must(e.send("telemetry", 3800))
+		e.pass("telemetry", 0)
+		e.restart(retention.CopyBallast)
+		e.o.FS = &filledFS{smallFS{e.ffs, disk.used(e.o.Dir)}, 40 * e.o.SegmentBytes}
+		e.restart()
+		for range 10 {
+			e.retain()
+		}
+		if kept, rejects := e.oldest("local") == 0, e.s.Writable() != nil; kept != wantKept || rejects != wantKept {
+			t.Errorf("with %d segments, the unread message is kept: %t; the store says %v", segments, kept, e.s.Writable())
+		}
+	}
+}
+
+// A filledFS is a disk of which another program has left only the size of smallFS.
+type filledFS struct {
+	smallFS
+	total int64
+}
+
+func (f *filledFS) Space(dir string) (free, total int64, err error) {
+	free, _, err = f.smallFS.Space(dir)
+	return free, f.total, err
+}
+
 func TestUnreadMessagesGoByRankAndBlockNoProducer(t *testing.T) {
 	for _, limit := range []int64{16, 0} {
 		e := newEdge(t, limit, true)
@@ -139,7 +175,7 @@ func TestUnreadMessagesGoByRankAndBlockNoProducer(t *testing.T) {
 			e.o.FS = &smallFS{e.ffs, 20 * e.o.SegmentBytes}
 			e.restart()
 		}
-		e.unread = []Unread{{Topic: "commands", Rank: 1}, {Topic: "telemetry"}}
+		e.unread = []Unread{{Topic: "commands", Rank: RankImportant}, {Topic: "telemetry"}}
 		e.forward("commands", 9)
 		e.forward("telemetry", 2)
 		e.forward("others", 20)

@@ -76,7 +76,8 @@ func (m *Manager) blockedByNeeds() bool {
 	return len(segs) == 1 || m.retainedBy(segs[0]) != ""
 }
 
-// freeUncopied deletes the oldest segment with its unread messages if they cannot be copied, and appends are rejected.
+// freeUncopied deletes the oldest segment with its unread messages if they cannot be copied, appends are rejected,
+// and deletions can end that.
 func (m *Manager) freeUncopied(copyErr error) (progress bool) {
 	hopeless := errors.Is(copyErr, errNoSpaceForCopy) || m.compactor.backingOff()
 	if len(m.needs.unread) == 0 || !hopeless || m.Err() == nil {
@@ -85,7 +86,20 @@ func (m *Manager) freeUncopied(copyErr error) (progress bool) {
 	floors := m.needs.floors
 	defer func() { m.needs.floors = floors }()
 	m.needs.floors = nil
-	return m.retireOldest() == nil
+	return m.deletionsRestoreReserve() && m.retireOldest() == nil
+}
+
+// deletionsRestoreReserve reports whether the disk would have its reserve without the segments that no cursor needs.
+// Those after a needed one count too, because the space that is freed first allows copies again.
+func (m *Manager) deletionsRestoreReserve() bool {
+	d, err := m.statDisk()
+	segs := m.segments.Segments()
+	for _, seg := range segs[:len(segs)-1] {
+		if m.cursorWithin(seg.Base(), seg.End()) == "" {
+			d.free += seg.Allocated()
+		}
+	}
+	return err == nil && d.free >= d.reserve
 }
 
 // An unreadRange is the messages of a queue that only local consumers need, apart from those in the active segment.
