@@ -123,6 +123,9 @@ func TestRedeliveryToPopGroup(t *testing.T) {
 				pop(false)
 			}
 			c.await("group describe billing", "Dead letters: 1")
+			c.expect("group update billing --ordered", exitOK)
+			c.expect("group dlq redeliver billing", exitFailure, "read no retries")
+			c.expect("group update billing --ordered=false", exitOK)
 			c.expect("group dlq redeliver billing", exitOK, "1 redelivered")
 			c.expect("group lag billing", exitOK, "%RETRY%billing_orders", "retries: 1")
 			c.checkRedelivered(pop(true))
@@ -137,6 +140,7 @@ func TestRedeliveryToPopGroup(t *testing.T) {
 func TestRedeliveryWhileQueuesAreLocked(t *testing.T) {
 	c := newGroupCluster(t, 1)
 	c.failMessages(3)
+	c.expect("group update billing --ordered", exitOK) // its consumers pull, and so read retries
 	consumer, _ := c.consume(client.ConsumerOptions{Group: "billing", Orderly: true}, false)
 	c.expect("group dlq redeliver billing", exitFailure, "stop its consumers")
 	c.must(consumer.Close())

@@ -19,6 +19,8 @@ import (
 var (
 	errOrderly = errors.New("the broker accepts no retries while the group consumes in order; " +
 		"stop its consumers, redeliver, and start them again")
+	errOrderedPops = errors.New("the group is ordered, and its gRPC and pop consumers read no retries; " +
+		"read the dead letters with 'sluice group dlq list', and send them again")
 	errNoOrigin = errors.New("it does not name its original topic")
 )
 

@@ -28,7 +28,21 @@ func newRetryTargets(ctx context.Context, b *snapshot, group string) (*retryTarg
 	if len(online.ConnectionSet) > 0 && b.consumesInOrder(ctx, group, online.ConnectionSet[0].ClientID) {
 		return nil, errOrderly
 	}
-	return &retryTargets{snapshot: b, group: group, online: online, ready: map[string]bool{}}, nil
+	t := &retryTargets{snapshot: b, group: group, online: online, ready: map[string]bool{}}
+	if b.groups[group].ConsumeMessageOrderly && !t.subscribesToRetries() && !t.hasPulledRetries() {
+		return nil, errOrderedPops
+	}
+	return t, nil
+}
+
+func (t *retryTargets) subscribesToRetries() bool {
+	_, subscribed := t.online.SubscriptionTable[message.RetryTopic(t.group)]
+	return subscribed
+}
+
+func (t *retryTargets) hasPulledRetries() bool {
+	_, pulled := t.offsets[t.group][message.RetryTopic(t.group)]
+	return pulled
 }
 
 // consumesInOrder asks a member whether it locks its queues. Not every client responds; see redeliverer.diverted.
@@ -44,20 +58,18 @@ func (s server) consumesInOrder(ctx context.Context, group, clientID string) boo
 
 // pops reports whether the group expects the retry of a message in a pop retry topic.
 func (t *retryTargets) pops(m *message.Message) bool {
-	_, subscribed := t.online.SubscriptionTable[message.RetryTopic(t.group)]
 	_, wasPopped := m.Property(message.PropertyFirstPopTime)
-	_, pulledRetries := t.offsets[t.group][message.RetryTopic(t.group)]
 	_, poppedRetries := t.offsets[t.group][popRetryTopic(t.group, OriginalTopic(m))]
 	switch {
 	case t.online.ConsumeType == protocol.ConsumePop:
 		return true
-	case subscribed:
+	case t.subscribesToRetries():
 		return false
 	case wasPopped:
 		return true
 	}
 	// Without retries, a popped message becomes a dead letter before it gets the time of its first pop.
-	return !pulledRetries && (poppedRetries || t.groups[t.group].RetryMaxTimes == 0)
+	return !t.hasPulledRetries() && (poppedRetries || t.groups[t.group].RetryMaxTimes == 0)
 }
 
 // prepare returns the retry topic for a dead letter, which then exists and has a search start for marks.
