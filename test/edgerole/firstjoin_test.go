@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
@@ -31,4 +32,22 @@ func TestAnEdgeRunsOnlyTheCommandsSinceItsIDFirstJoined(t *testing.T) {
 			t.Errorf("the edge has %q", got)
 		}
 	})
+}
+
+func TestWaitingCommandsAreListedWhateverTheClockOfTheJoin(t *testing.T) {
+	for _, off := range []time.Duration{-time.Hour, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			c, id := startCore(t), identity("a")
+			c.command("all", "old", "")
+			id.Joined = time.Now().Add(off).UnixMilli()
+			c.enroll(id)
+			c.command("a", "new", "")
+			time.Sleep(time.Second)
+			lists, err := c.Broker().ListCommands(t.Context(), outcome.Query{Edges: "a", Recent: 10}, true)
+			fixture.Must(t, err)
+			if got := lists[0].Commands; len(got) != 1 || got[0].Body != "new" || got[0].State != outcome.Waiting {
+				t.Errorf("with a clock that is off by %v, the edge has %+v", off, got)
+			}
+		})
+	}
 }

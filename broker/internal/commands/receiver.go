@@ -14,8 +14,9 @@ import (
 // A receiver is an edge that has joined or is listed.
 type receiver struct {
 	id        string
-	joined    time.Time // for the first time; zero if it has not
-	deleted   int64     // see outcome.List
+	joined    time.Time       // for the first time; zero if it has not
+	start     map[int32]int64 // by queue: the offset at that time; nil once the default downlink has read
+	deleted   int64           // see outcome.List
 	listed    fleet.Edge
 	downlinks []missed.Reader // the latest first, because a removed downlink leaves its group behind
 }
@@ -48,7 +49,9 @@ func (s *Service) receivers() []*receiver {
 			continue
 		}
 		owner.deleted += d.Missed
-		if d.Tags != "" && !d.Expected {
+		if d.Expected {
+			owner.start = d.Start
+		} else if d.Tags != "" {
 			owner.downlinks = append(owner.downlinks, d)
 		}
 	}

@@ -64,7 +64,7 @@ func (s *Service) lookUp(r *receiver, tag string, at outcome.Place) ([]outcome.C
 // read returns an edge's commands in [from, to).
 func (s *Service) read(r *receiver, q *spool.Queue, from, to int64, withBodies bool) (found []outcome.Command, err error) {
 	now := s.Spool.Clock().Read()
-	shifts := s.Spool.Shifts(now.Wall)
+	correction := s.Spool.Correction(q, now)
 	err = query.EachRecord(s.Spool, q, from, to, nil, func(v *message.View) {
 		tag := property(v, message.PropertyTags)
 		if tag != r.id && tag != outcome.All && (s.Access.Enrolled(tag) || !r.accepts(tag)) {

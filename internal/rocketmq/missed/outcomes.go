@@ -40,8 +40,9 @@ func (s *Subscription) reportIsCurrent(queue int32) bool {
 // A Reader is a copy of what is known of a group in a topic.
 type Reader struct {
 	Group      string
-	Tags       string // "a || b" or "*"; empty if unknown
-	Expected   bool   // no downlink has read with it; see Table.Expect
+	Tags       string          // "a || b" or "*"; empty if unknown
+	Expected   bool            // no downlink has read with it; see Table.Expect
+	Start      map[int32]int64 // by queue: where an expected downlink will start
 	Missed     int64
 	Outcomes   map[int32]outcome.Report // by queue
 	ReportedAt time.Time                // zero if this process has had no report
@@ -56,10 +57,10 @@ func (t *Table) Readers(topic string) (all []Reader) {
 		s.mu.Lock()
 		r := Reader{
 			Group: s.key.group, Tags: s.record.Tags, Expected: s.record.Expected != "", Missed: s.record.Missed,
-			Outcomes: s.record.Outcomes, ReportedAt: s.reportedAt, Committed: committed, PulledTo: map[int32]int64{},
+			Outcomes: s.record.Outcomes, ReportedAt: s.reportedAt, Committed: committed, PulledTo: map[int32]int64{}, Start: map[int32]int64{},
 		}
 		for id, p := range s.record.Queues {
-			r.PulledTo[id] = p.pulledTo
+			r.PulledTo[id], r.Start[id] = p.pulledTo, p.Start
 		}
 		s.mu.Unlock()
 		all = append(all, r)
