@@ -102,7 +102,7 @@ func queryCommands(ctx context.Context, c *client.Client, broker string, q outco
 	case errors.Is(err, fleet.ErrUnsupported):
 		return nil, fmt.Errorf("broker %s does not follow commands: it is Apache's, a sidecar or an older Sluice broker; use 'sluice send commands --tag ID'", broker)
 	case err == nil && len(lists) == 0:
-		return nil, fmt.Errorf("broker %s knows no edge %q; see 'sluice edge list'", broker, q.Edges)
+		return nil, fmt.Errorf("broker %s knows no edge %q; see 'sluice edge list', or try again in a minute if that broker is new", broker, q.Edges)
 	}
 	return lists, err
 }
