@@ -27,14 +27,14 @@ func (c *Client) BrokerTime(ctx context.Context, mq protocol.MessageQueue) (time
 
 // A BrokerClock is a reading of a broker's clock.
 type BrokerClock struct {
-	Now    time.Time
-	shifts timeshift.Shifts
+	Now        time.Time
+	correction timeshift.Correction
 }
 
 // StoredAt returns when a message was stored, by the same clock as Now. That differs from its store time if a Sluice
-// broker has seen its clock being set in between.
+// broker has seen its clock being set in between, or has had the message for longer than that time says.
 func (b BrokerClock) StoredAt(m *message.Message) time.Time {
-	return time.UnixMilli(m.StoreTimestamp + b.shifts.At(m.PhysicalOffset))
+	return time.UnixMilli(b.correction.StoredAt(m.PhysicalOffset, m.StoreTimestamp))
 }
 
 // BrokerClock is BrokerTime for a caller that needs the ages of messages.
@@ -48,7 +48,9 @@ func (c *Client) BrokerClock(ctx context.Context, mq protocol.MessageQueue) (Bro
 	told, _ := resp.Fields.Get(protocol.FieldClock)
 	if ms, err := strconv.ParseInt(string(told), 10, 64); err == nil {
 		shifts, _ := resp.Fields.Get(protocol.FieldClockShifts)
-		return BrokerClock{time.UnixMilli(ms), timeshift.Parse(string(shifts))}, nil
+		bound, _ := resp.Fields.Get(protocol.FieldClockBound)
+		correction := timeshift.Correction{Shifts: timeshift.Parse(string(shifts)), Bound: timeshift.ParseBound(string(bound))}
+		return BrokerClock{time.UnixMilli(ms), correction}, nil
 	}
 	resp, err = c.callMaster(ctx, mq, protocol.NewRequest(protocol.GetBrokerRuntimeInfo, nil, nil))
 	if refusal, ok := errors.AsType[*protocol.Error](err); ok && refusal.Code != protocol.SystemBusy {

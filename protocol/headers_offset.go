@@ -160,6 +160,9 @@ const FieldClock = "sluiceClock"
 // FieldClockShifts, beside FieldClock in a response, says how far the clock has been set since it gave store times.
 const FieldClockShifts = "sluiceClockShifts"
 
+// FieldClockBound, beside FieldClock in a response, gives the latest time at which the broker's inherited messages were stored.
+const FieldClockBound = "sluiceClockBound"
+
 const (
 	// FieldSubscribersOf, in a GetConsumerListByGroupRequest, names a topic. Sluice's broker then lists only the
 	// members that subscribe to it.

@@ -73,3 +73,24 @@ func TestStepAtTheCoreChangesNoAgeOfACommand(t *testing.T) {
 		})
 	}
 }
+
+func TestCommandThatAClockAheadHasDatedExpiresAfterARestart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core := startCluster(t)
+		c := commanderAt(t, core)
+		c.sub.To = "orders"
+		core.step.Store(int64(time.Hour))
+		c.publish("short", "30s")
+		c.publish("long", "10m")
+		core.stop()
+		core.step.Store(0)
+		core.start()
+		time.Sleep(time.Minute)
+		c.publish("new", "30s")
+		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": c.sender()}, func(o *setup) {
+			o.Downlinks, o.DefaultQueues = downlink.Settings{"d": c.sub}, 1
+		})
+		time.Sleep(3 * time.Second)
+		s.wantLocal("long", "new")
+	})
+}

@@ -38,8 +38,19 @@ type ClockChange = commitlog.ClockChange
 // replaces an earlier one.
 func (s *Spool) WatchClock(f func(ClockChange)) { s.log.WatchClock(f) }
 
-// Shifts returns what moves the store times that were given since Open to a later setting of the clock.
-func (s *Spool) Shifts(to clock.Setting) timeshift.Shifts { return s.log.Shifts(to) }
+// Correction returns what dates the messages of q by a reading of the clock. For those from before Open, the settings
+// of the clock are unknown, but none is younger than the time for which the last of them has been in this store.
+func (s *Spool) Correction(q *Queue, now clock.Reading) timeshift.Correction {
+	c := timeshift.Correction{Shifts: s.log.Shifts(now.Wall)}
+	end, err := s.queues.FirstAtOrAfter(q.inner(), q.Min(), s.endAtOpen)
+	if err != nil || end <= q.Min() {
+		return c
+	}
+	if last, err := s.queues.EntryAt(q.inner(), end-1); err == nil {
+		c.Bound = timeshift.Bound{Before: last.LogOffset + 1, Latest: now.Time.Add(-s.retention.Age(last.LogOffset)).UnixMilli()}
+	}
+	return c
+}
 
 // Activity paces the housekeeping of the parts that are built on the spool. Appends and moves of cursors count as work.
 func (s *Spool) Activity() *wake.Activity { return &s.dir.Activity }

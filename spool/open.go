@@ -68,7 +68,7 @@ func (s *Spool) openParts(seeded *seed.Trailer) (err error) {
 	if s.queues, recovered, err = consumequeue.Open(s.dir, s.log, st, s.lastRun, o.queueOptions(seeded)); err != nil {
 		return err
 	}
-	s.parts = append(s.parts, s.queues)
+	s.parts, s.endAtOpen = append(s.parts, s.queues), s.log.End()
 	if recovered.Rebuilt {
 		s.markUnqueued(0)
 	}

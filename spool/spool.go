@@ -26,7 +26,8 @@ type Spool struct {
 	retention   *retention.Manager
 	checkpoints *checkpointer
 
-	lastRun storedir.LastRun
+	lastRun   storedir.LastRun
+	endAtOpen int64 // of the log
 
 	// life is read-locked by calls that change files, so that none runs after the directory is unlocked.
 	life  sync.RWMutex

@@ -72,7 +72,7 @@ func (s *Service) read(r *receiver, q *spool.Queue, from, to int64, withBodies b
 		}
 		c := outcome.Command{
 			ID: property(v, message.PropertyUniqueKey), To: tag, Place: outcome.Place{Broker: s.Broker, Queue: q.ID(), Offset: v.QueueOffset()},
-			Sent: time.UnixMilli(v.StoreTimestamp() + shifts.At(v.PhysicalOffset())).UTC(),
+			Sent: time.UnixMilli(correction.StoredAt(v.PhysicalOffset(), v.StoreTimestamp())).UTC(),
 		}
 		unfetched := outcome.Waiting
 		if hasExpired(v, now.Time.Sub(c.Sent)) {
@@ -89,7 +89,11 @@ func (s *Service) read(r *receiver, q *spool.Queue, from, to int64, withBodies b
 
 // joinedAfter reports whether a command is from before the edge joined, and so was never meant for it.
 func (r *receiver) joinedAfter(c outcome.Command) bool {
-	return c.Sent.Before(r.joined) && !slices.ContainsFunc(r.downlinks, func(d missed.Reader) bool {
+	earlier := c.Sent.Before(r.joined)
+	if r.start != nil { // unlike the time of the join, it depends on no clock
+		earlier = c.Offset < r.start[c.Queue]
+	}
+	return earlier && !slices.ContainsFunc(r.downlinks, func(d missed.Reader) bool {
 		report, reports := d.Outcomes[c.Queue]
 		return !reports || c.Offset >= report.Start || report.Ranges.At(c.Offset) != outcome.Unknown
 	})

@@ -169,8 +169,12 @@ func (o *Offsets) Max(_ context.Context, _ *remoting.Conn, req *protocol.Command
 	if _, requested := req.Fields.Get(protocol.FieldClock); requested && err == nil {
 		now := o.spool.Clock().Read()
 		resp.AddField(protocol.FieldClock, strconv.FormatInt(now.Time.UnixMilli(), 10))
-		if shifts := o.spool.Shifts(now.Wall); len(shifts) > 0 {
-			resp.AddField(protocol.FieldClockShifts, shifts.String())
+		correction := o.spool.Correction(queue, now)
+		if len(correction.Shifts) > 0 {
+			resp.AddField(protocol.FieldClockShifts, correction.Shifts.String())
+		}
+		if correction.Bound.Before > 0 {
+			resp.AddField(protocol.FieldClockBound, correction.Bound.String())
 		}
 	}
 	return resp, err

@@ -41,6 +41,9 @@ func (m *Manager) storeExpiry(within time.Duration) expiry {
 	return m.expiry(g, g.MaxAge()-within, m.o.KeepUnread)
 }
 
+// Age returns the least time for which the record at a log offset has been in the store.
+func (m *Manager) Age(logOffset int64) time.Duration { return m.ages.timeline.Age(logOffset).Certain }
+
 // NoteEnd starts the age of the records that have been appended or forwarded since the last pass.
 func (m *Manager) NoteEnd() {
 	m.ages.timeline.State(m.log.End())
