@@ -19,22 +19,15 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/election"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
-	"github.com/sluicemq/sluice/test/harness"
 )
 
 var (
-	seeds     = flag.Uint64("seeds", defaultSeeds(), "number of seeds to simulate")
+	seeds     = flag.Uint64("seeds", fixture.Seeds[uint64](200, 12), "number of seeds to simulate")
 	firstSeed = flag.Uint64("first-seed", 1, "the first seed")
 	printLog  = flag.Bool("log", false, "print the log of seeds that pass too")
 )
-
-func defaultSeeds() uint64 {
-	if harness.Race {
-		return 12
-	}
-	return 200
-}
 
 const (
 	checkInterval = 100 * time.Millisecond
