@@ -34,10 +34,13 @@ func (p *producePath) deleteMessages(ctx context.Context, topic string, remove f
 	return p.delays.scheduler.DeleteTopic(ctx, topic, report, func() error {
 		p.deleting.Lock()
 		defer p.deleting.Unlock()
-		if p.gate == nil {
-			return remove()
+		switch {
+		case p.gate != nil:
+			return p.gate.DeleteTopic(topic, remove)
+		case p.deleteTopic != nil:
+			return p.deleteTopic(topic, remove)
 		}
-		return p.gate.DeleteTopic(topic, remove)
+		return remove()
 	})
 }
 

@@ -90,6 +90,8 @@ type Options struct {
 	Guard func(*remoting.Conn) remoting.Guard
 
 	Gate Gate // stands between every door and the log; nil: all that fits is stored
+	// DeleteTopic (may be nil) takes the place of Gate.DeleteTopic in a broker without a Gate.
+	DeleteTopic func(topic string, remove func() error) error
 	// Screen (may be nil) checks the messages of RocketMQ producers before they are stored.
 	Screen Screen
 	// OnDropped (may be nil) is called for each one-way send that is not stored. It must not block.

@@ -38,7 +38,8 @@ type producePath struct {
 	leaders  *leaderSender
 	pools    [len(stagingClasses)]sync.Pool // of *staging
 
-	deleting sync.RWMutex // locked while the spool deletes a topic; see deletion.go
+	deleting    sync.RWMutex                                  // locked while the spool deletes a topic; see deletion.go
+	deleteTopic func(topic string, remove func() error) error // Options.DeleteTopic
 
 	deduplicate bool // Options.Deduplicate
 	replicated  bool

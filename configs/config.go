@@ -236,6 +236,13 @@ type Broker struct {
 
 	// Status checks for transactions that producers leave open.
 	Transactions Transactions `koanf:"transactions"`
+	// Destinations for the broker's own routes, with the keys of `sidecar.upstreams`. See docs/applications.md.
+	Upstreams map[string]Upstream `koanf:"upstreams" reload:"reconnect"`
+	// Routes by which the master sends topics to upstreams, with the keys of `sidecar.routes`. By default, all topics go to the
+	// sole upstream.
+	Routes []Lane `koanf:"routes" reload:"live" explicit:"write out which topics go to which upstream, or remove the upstreams too"`
+	// Messages that an upstream of the broker rejects permanently, with the keys of `sidecar.dead_letters`.
+	DeadLetters DeadLetters `koanf:"dead_letters" reload:"live"`
 	// Copies of the store on other brokers. See docs/replicate.md.
 	Replication Replication `koanf:"replication" default:"{listen: '127.0.0.1:10912'}"`
 }

@@ -15,14 +15,13 @@ type DeadLetters struct {
 	ForwardTopic string `koanf:"forward_topic"`
 }
 
-func (k *checker) deadLetters(s *Sidecar) {
-	const key = "sidecar.dead_letters"
-	d := s.DeadLetters
+func (k *checker) deadLetters(s Forwarding) {
+	key, d := s.Role+".dead_letters", s.DeadLetters
 	if d.MaxBytes < 4096 {
 		k.failf(key+".max_bytes", "want at least 4KiB, have %s", d.MaxBytes)
 	}
 	forwards := func(l Lane) bool { return covered(d.ForwardTopic, l.Topics) != "" }
-	if d.ForwardTopic != "" && k.ordinaryTopic(key+".forward_topic", d.ForwardTopic) && !slices.ContainsFunc(s.Lanes, forwards) {
+	if d.ForwardTopic != "" && k.ordinaryTopic(key+".forward_topic", d.ForwardTopic) && !slices.ContainsFunc(s.Routes, forwards) {
 		k.failf(key+".forward_topic", "no route forwards %s; add it to the topics of a route", d.ForwardTopic)
 	}
 }

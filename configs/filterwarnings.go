@@ -85,8 +85,9 @@ func (c *Config) warnOfTopicMap() {
 // warnOfPlaceholders adds notes on braces that would become part of a subject or topic upstream.
 func (c *Config) warnOfPlaceholders() {
 	known := strings.NewReplacer("{stream}", "", "{topic}", "", "{queue}", "")
-	for _, name := range sortedKeys(c.Sidecar.Upstreams) {
-		u, key := c.Sidecar.Upstreams[name], join(upstreamsKey, name)
+	f := c.Forwarding()
+	for _, name := range sortedKeys(f.Upstreams) {
+		u, key := f.Upstreams[name], f.UpstreamKey(name)
 		if strings.Contains(known.Replace(u.Subject), "{") {
 			c.note(key+".subject", key, "has braces that are sent as they are; the placeholders are {stream}, {topic} and {queue}")
 		}

@@ -95,14 +95,22 @@ func (k *checker) joinToken(key string, u Upstream) bool {
 // completeUpstreams takes a missing url from a token or the identity, lets namesrv and url replace each other if they
 // come from different sources, and lets a URL that implies TLS enable it.
 func (c *Config) completeUpstreams(expansions map[string]expansion, outside bool) {
-	for name, u := range c.Sidecar.Upstreams {
-		key := "sidecar.upstreams." + name
+	for _, f := range c.forwardings() {
+		c.completeUpstreamsOf(f, expansions, outside)
+	}
+}
+
+func (c *Config) completeUpstreamsOf(f Forwarding, expansions map[string]expansion, outside bool) {
+	for name, u := range f.Upstreams {
+		key := f.UpstreamKey(name)
 		url := c.Origin(key + ".url").Source
 		if u.URL == "" {
 			url = c.Origin(key + ".token").Source
 		}
 		if u.Kind == KindRocketMQ {
 			c.overrideLogin(key, &u)
+		}
+		if u.Kind == KindRocketMQ && f.Role == RoleSidecar {
 			c.completeEnrollment(key+".token", &u, expansions[key+".token"], outside)
 		}
 		if u.Kind == KindRocketMQ && u.URL != "" && len(u.Namesrv) > 0 {
@@ -116,7 +124,7 @@ func (c *Config) completeUpstreams(expansions map[string]expansion, outside bool
 		if encryptedURL.MatchString(u.URL) && u.TLS.CA+u.TLS.Cert != "" && !c.given(key+".tls.enabled") {
 			u.TLS.Enabled = true
 		}
-		c.Sidecar.Upstreams[name] = u
+		f.Upstreams[name] = u
 	}
 }
 

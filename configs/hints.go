@@ -46,7 +46,7 @@ func wantKeysText(n *node, key string, y *yaml.Node) string {
 // shapeExample returns a clause that shows how a key is written, or "".
 func shapeExample(key string) string {
 	for _, shape := range shapeExamples {
-		if matchesKey(shape.key, key) {
+		if matchesKey(shape.key, asInSidecar(key)) {
 			return ", as in " + shape.example
 		}
 	}
@@ -57,6 +57,9 @@ func shapeExample(key string) string {
 func meantKey(section, name string) string {
 	if meant := findTerm(keySynonyms, section, name); meant != "" {
 		if absolute, ok := strings.CutPrefix(meant, "/"); ok {
+			if asInSidecar(section) != section {
+				return strings.Replace(absolute, RoleSidecar, RoleBroker, 1)
+			}
 			return absolute
 		}
 		return join(section, meant)
@@ -112,7 +115,7 @@ var listIndex = regexp.MustCompile(`\[\d+\]`)
 
 // findTerm returns the meaning of a word at a key, or "".
 func findTerm(terms []term, key, word string) string {
-	key = cmp.Or(listIndex.ReplaceAllString(key, ""), topLevel)
+	key = cmp.Or(listIndex.ReplaceAllString(asInSidecar(key), ""), topLevel)
 	for _, t := range terms {
 		applies := slices.ContainsFunc(strings.Fields(t.places), func(pattern string) bool { return matchesKey(pattern, key) })
 		if applies && slices.Contains(strings.Fields(hint.Fold(t.words)), hint.Fold(word)) {

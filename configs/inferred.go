@@ -18,11 +18,17 @@ var inferredOrigin = Origin{Source: FromDefault, Name: "follows from other keys"
 // inferKinds gives each upstream without a kind the one that follows from its other keys. It runs before the
 // defaults are filled in, which depend on the kind.
 func (b *layers) inferKinds() {
-	sidecar, _ := b.tree[RoleSidecar].(map[string]any)
-	upstreams, _ := sidecar["upstreams"].(map[string]any)
+	for _, role := range storeRoles {
+		b.inferKindsOf(role)
+	}
+}
+
+func (b *layers) inferKindsOf(role string) {
+	section, _ := b.tree[role].(map[string]any)
+	upstreams, _ := section["upstreams"].(map[string]any)
 	for name, element := range upstreams {
 		values, _ := element.(map[string]any)
-		key := join(upstreamsKey, name)
+		key := Forwarding{Role: role}.UpstreamKey(name)
 		given := func(name string) bool { return b.origins[join(key, name)].Source != FromDefault }
 		if given("kind") && values["kind"] != "" {
 			continue

@@ -17,7 +17,7 @@ const exampleNamesrv = "127.0.0.1:9876"
 // isJoinToken reports whether a key is the token of a RocketMQ upstream.
 func (b *layers) isJoinToken(key string) bool {
 	upstream, found := strings.CutSuffix(key, ".token")
-	return found && b.merged().String(upstream+".kind") == KindRocketMQ
+	return found && below(key, upstreamsKey) && b.merged().String(upstream+".kind") == KindRocketMQ
 }
 
 // completeEnrollment gives a RocketMQ upstream without a url the addresses of its token and of the edge's identity.

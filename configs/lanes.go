@@ -127,17 +127,17 @@ func (k *checker) clientTLS(key string, t ClientTLS) {
 	}
 }
 
-func (k *checker) lanes(s *Sidecar) {
-	if len(s.Lanes) == 0 && k.c.Has(RoleSidecar) {
+func (k *checker) lanes(s Forwarding) {
+	if s.Role == RoleSidecar && len(s.Routes) == 0 && k.c.Has(RoleSidecar) {
 		k.failf("sidecar.routes", "no routes: nothing would ever be forwarded")
 	}
-	if _, hasCore := s.Upstreams[defaultUpstream]; !hasCore && len(s.Upstreams) > 1 && k.c.hasDefaultRoute() {
+	if _, hasCore := s.Upstreams[defaultUpstream]; s.Role == RoleSidecar && !hasCore && len(s.Upstreams) > 1 && k.c.hasDefaultRoute() {
 		k.clash(routesKey, upstreamsKey, `must be given for several upstreams, as in routes: [{topics: ["*"], upstream: %s}]`, sortedKeys(s.Upstreams)[0])
 		return
 	}
 	earlier := map[string][]string{} // patterns by upstream
-	for i, lane := range s.Lanes {
-		key := fmt.Sprintf("sidecar.routes[%d]", i)
+	for i, lane := range s.Routes {
+		key := fmt.Sprintf("%s[%d]", s.RoutesKey(), i)
 		if _, ok := s.Upstreams[lane.Upstream]; !ok {
 			k.failf(key+".upstream", "%s", unknownUpstream(lane.Upstream, sortedKeys(s.Upstreams)))
 		}

@@ -50,10 +50,10 @@ func (k *checker) shape(key string, lane Lane) {
 	}
 }
 
-func (k *checker) failover(key string, s *Sidecar, lane Lane) {
+func (k *checker) failover(key string, s Forwarding, lane Lane) {
 	for i, name := range lane.Failover {
 		var own []string // what goes there anyway
-		for _, other := range s.Lanes {
+		for _, other := range s.Routes {
 			if other.Upstream == name {
 				own = append(own, other.Topics...)
 			}

@@ -140,6 +140,7 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	}
 	c.completeUpstreams(b.expansions, l.Outside)
 	c.routeToSoleUpstream()
+	c.completeBrokerRoutes()
 	c.addCommandDownlink()
 	c.warnOfUnusedSections(isBrokerConf(l.File))
 	c.warnOfLoopback(isBrokerConf(l.File))

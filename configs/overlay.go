@@ -91,6 +91,17 @@ func (s *Sidecar) cancelRemovals() {
 	}
 }
 
+// forbidOverlay takes the tag overlay from all keys below n, whose types a sidecar has too.
+func (n *node) forbidOverlay() {
+	n.overlay = false
+	for _, k := range n.keys {
+		k.forbidOverlay()
+	}
+	if n.element != nil {
+		n.element.forbidOverlay()
+	}
+}
+
 // mayOverlay reports whether an overlay may set a key, or one below it.
 func (n *node) mayOverlay() bool {
 	return n.overlay || n.kind == table && n.element.mayOverlay() || slices.ContainsFunc(n.keys, (*node).mayOverlay)

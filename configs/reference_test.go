@@ -155,6 +155,9 @@ func keyReference(t *testing.T) string {
 	comments, rows := fieldComments(t), map[string]string{}
 	var headings []string
 	for _, d := range allDeclarations() {
+		if asInSidecar(parent(d.path)) != parent(d.path) { // the section's row refers to the sidecar's
+			continue
+		}
 		description := comments[d.owner+"."+d.field]
 		if description == "" {
 			t.Errorf("%s has no description; write a comment above %s.%s", d.path, d.owner, d.field)

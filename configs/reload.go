@@ -63,6 +63,9 @@ func CheckReload(old, new *Config) error {
 		if key == routesKey && old.followsSoleUpstream() && new.followsSoleUpstream() {
 			return
 		}
+		if key == brokerRoutesKey && (len(old.Broker.Upstreams)*len(new.Broker.Upstreams) == 0 || old.brokerFollowsSoleUpstream() && new.brokerFollowsSoleUpstream()) {
+			return
+		}
 		if first, _ := new.firstBelow(key); first.Source == FromDefault {
 			omitted = append(omitted, new.ProblemAt(key, "is in use but missing from the new configuration, and a reload does not reset it; "+n.explicit))
 		}
@@ -81,7 +84,7 @@ func CheckReload(old, new *Config) error {
 // Reconnects reports whether the changes require a new connection to the named upstream.
 func (cs Changes) Reconnects(upstream string) bool {
 	return slices.ContainsFunc(cs, func(c Change) bool {
-		return below(c.Key, "sidecar.upstreams."+upstream) && reloadRuleOf(c.Key) != reloadLive
+		return (below(c.Key, join(upstreamsKey, upstream)) || below(c.Key, join(brokerUpstreamsKey, upstream))) && reloadRuleOf(c.Key) != reloadLive
 	})
 }
 

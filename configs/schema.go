@@ -214,5 +214,6 @@ var newSchema = sync.OnceValue(func() *node {
 	root.inherit(reloadRestart, false)
 	// The sidecar shares types with the broker, but a broker.conf does not configure it.
 	root.key(RoleSidecar).walk("", func(_ string, n *node) { n.aliases = nil })
+	root.key(RoleBroker).forbidOverlay()
 	return root
 })

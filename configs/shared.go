@@ -37,7 +37,11 @@ func (c *Config) SharedDigests() map[string]string {
 	case RoleSidecar:
 		c.addValues(values, newSchema().key(role), role, reflect.ValueOf(c.Sidecar))
 		c.omitEnrollment(values)
-		c.unifyLogins(values)
+	}
+	for _, f := range c.forwardings() {
+		if role, _, _ := c.Replicated(); f.Role == role {
+			f.unifyLogins(values)
+		}
 	}
 	c.addValues(values, newSchema().key("access"), "access", reflect.ValueOf(c.Access))
 	digests := map[string]string{}

@@ -46,6 +46,8 @@ var keySynonyms = []term{
 	{"sidecar", "namesrv", "upstreams.<name>.namesrv"},
 	{"sidecar", "url", "upstreams.<name>.url"},
 	{"sidecar", "token", "upstreams.<name>.token"},
+	{"broker", "upstream output outputs sink sinks destination destinations targets", "upstreams"},
+	{"broker", "route routing lanes", "routes"},
 	{"sidecar broker", "storage persistence", "store"},
 	{"sidecar broker", "segment log.segment.bytes", "store.segment"},
 	{"sidecar broker", "retention", "store.max_age"},

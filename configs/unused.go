@@ -38,8 +38,8 @@ func (c *Config) warnOfUnusedSections(brokerConf bool) {
 	}
 	if c.Has(RoleSidecar) {
 		c.warnOfDisabledInputs()
-		c.warnOfUnusedUpstreams()
 	}
+	c.warnOfUnusedUpstreams(c.Forwarding())
 }
 
 // warnIfWritten reports a section that the key cause leaves without effect. It is no mistake if cause comes from a
@@ -100,22 +100,22 @@ func (c *Config) warnOfDisabledInputs() {
 	}
 }
 
-func (c *Config) warnOfUnusedUpstreams() {
+func (c *Config) warnOfUnusedUpstreams(f Forwarding) {
 	var used []string
-	for _, route := range c.Sidecar.Lanes {
+	for _, route := range f.Routes {
 		used = append(append(used, route.Upstream), route.Failover...)
 	}
 	for _, d := range c.Sidecar.Downlinks {
 		used = append(used, d.Upstream)
 	}
-	for _, name := range sortedKeys(c.Sidecar.Upstreams) {
-		key := join(upstreamsKey, name)
+	for _, name := range sortedKeys(f.Upstreams) {
+		key := f.UpstreamKey(name)
 		source := c.nearestOrigin(key).Source
-		if slices.Contains(used, name) || source == FromDefault || source < c.Origin(routesKey).Source {
+		if slices.Contains(used, name) || source == FromDefault || source < c.Origin(f.RoutesKey()).Source {
 			continue
 		}
-		advice := "add it to " + routesKey
-		if c.hasDefaultRoute() {
+		advice := "add it to " + f.RoutesKey()
+		if f.Role == RoleSidecar && c.hasDefaultRoute() {
 			advice = "without " + routesKey + ", all topics go to the upstream " + defaultUpstream
 		}
 		c.mistake(key, "has no effect, because no route or downlink uses it; "+advice)

@@ -43,9 +43,9 @@ func (c *Config) overrideLogin(key string, u *Upstream) {
 }
 
 // unifyLogins moves the values of RocketMQ logins to RocketMQ's names, so that replicas compare them whatever they call them.
-func (c *Config) unifyLogins(values map[string]string) {
-	for upstream, u := range c.Sidecar.Upstreams {
-		key := join(upstreamsKey, upstream)
+func (f Forwarding) unifyLogins(values map[string]string) {
+	for upstream, u := range f.Upstreams {
+		key := f.UpstreamKey(upstream)
 		for _, part := range u.loginKeys() {
 			if u.Kind == KindRocketMQ && *part.value != "" {
 				name, alias := join(key, part.name), join(key, part.alias)

@@ -145,12 +145,8 @@ func (k *checker) sidecar() {
 	}
 	k.message("sidecar", s.MaxMessage, s.DefaultQueues, s.Store)
 	k.doors(&s.Doors)
-	for _, name := range sortedKeys(s.Upstreams) {
-		k.upstream("sidecar.upstreams."+name, s.Upstreams[name])
-	}
+	k.forwarding()
 	k.edge(s)
-	k.lanes(s)
-	k.deadLetters(s)
 	k.downlinks(s)
 	k.streams(s)
 }

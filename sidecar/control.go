@@ -3,7 +3,6 @@ package sidecar
 import (
 	"net/http"
 
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -11,10 +10,7 @@ import (
 // control socket only.
 func (s *Sidecar) Mount(mux *http.ServeMux) {
 	mountMonitor(mux, s.monitor)
-	s.streams.Mount(mux)
-	mux.Handle("POST /v1/reconcile", control.Handle(s.reconcile))
-	s.lanes.Mount(mux)
-	s.letters.Mount(mux)
+	s.mount(mux)
 }
 
 func mountMonitor(mux *http.ServeMux, m *status.Monitor) {

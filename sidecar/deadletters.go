@@ -9,13 +9,12 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/streams"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // openLetters comes before the lanes, which park in it; it calls them only once it runs.
-func (s *Sidecar) openLetters(o Options, sp *spool.Spool) (err error) {
+func (s *forwarding) openLetters(o Options) (err error) {
 	s.letters, err = deadletters.Open(deadletters.Options{
-		Settings: o.DeadLetters, Dir: filepath.Join(o.Dir, "dead-letters"), FS: o.FS, Logger: o.Logger, Cursors: sp.Cursors,
+		Settings: o.DeadLetters, Dir: filepath.Join(o.Dir, "dead-letters"), FS: o.FS, Logger: o.Logger, Cursors: s.spool.Cursors,
 		Send: func(ctx context.Context, upstream string, batch []message.Message) (int, error) {
 			return s.lanes.Resend(ctx, upstream, batch)
 		},
@@ -23,10 +22,13 @@ func (s *Sidecar) openLetters(o Options, sp *spool.Spool) (err error) {
 			return s.lanes.SendHeld(ctx, upstream, batch)
 		},
 		Publish: func(ctx context.Context, topic string, notice message.Message) error {
+			if err := s.ensureTopic(topic); err != nil {
+				return err
+			}
 			if _, err := s.engine.Put(ctx, topic, netip.AddrPort{}, []message.Message{notice}); err != nil {
 				return err
 			}
-			return commit.Barrier(ctx, sp)
+			return commit.Barrier(ctx, s.spool)
 		},
 		Lost: func(ctx context.Context, l deadletters.Loss) error {
 			if l.Topic == streams.GapTopic { // the gap stays listed, and a record of its record would be rejected too

@@ -4,7 +4,6 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
 )
 
 // openEdge reads who the sidecar is to its upstreams, and tells their senders.
@@ -21,14 +20,11 @@ func (s *Sidecar) openEdge(o Options, sp *spool.Spool) (err error) {
 
 // attach connects the senders of new settings to the sidecar's parts, and notes what each can do.
 func (s *Sidecar) attach(upstreams map[string]Upstream) {
-	features := map[string]forward.Features{}
-	for name, u := range upstreams {
-		s.edge.Attach(name, u.Sender)
-		features[name] = upstream.Adapt(u.Sender).Features()
-		if relay := features[name].RelayReplies; relay != nil {
+	features := s.attachSenders(upstreams)
+	for _, f := range features {
+		if relay := f.RelayReplies; relay != nil {
 			relay(func(clientID string) (forward.Requester, bool) { return s.engine.ClientConn(clientID) })
 		}
 	}
-	s.features.Store(&features)
 	s.rings.setUpstreams(features)
 }

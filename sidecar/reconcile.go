@@ -29,7 +29,7 @@ type Reconciliation struct {
 	Queues []edge.Comparison `json:"queues"`
 }
 
-func (s *Sidecar) reconcile(r *http.Request) (any, error) {
+func (s *forwarding) reconcile(r *http.Request) (any, error) {
 	var ask ReconcileRequest
 	if err := control.Read(r, &ask); err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func (s *Sidecar) reconcile(r *http.Request) (any, error) {
 }
 
 // excuses gathers why a lane has passed messages without sending them.
-func (s *Sidecar) excuses(c spool.CursorInfo, course lanes.Course) (func(*message.Message) edge.Verdict, error) {
+func (s *forwarding) excuses(c spool.CursorInfo, course lanes.Course) (func(*message.Message) edge.Verdict, error) {
 	letters, err := s.letters.List(deadletters.Selection{Upstream: c.Name, Topic: c.Topic})
 	parked := map[int64]bool{}
 	for _, l := range letters {

@@ -71,8 +71,8 @@ func (s *Sidecar) apply(next Settings, applyLanes func(lanes.Settings)) {
 }
 
 // backlogEffects says what would become of the messages that wait for each upstream.
-func (s *Sidecar) backlogEffects(next Settings) (effects []string) {
-	now, waiting := s.Settings(), map[[2]string]int64{} // by upstream and fate
+func (s *forwarding) backlogEffects(next Settings) (effects []string) {
+	now, waiting := s.settings.Load(), map[[2]string]int64{} // by upstream and fate
 	forecast := s.lanes.Forecast(next.lanes())
 	add := func(upstream, topic string, backlog int64) {
 		if heir := forecast.Heir(upstream, topic); heir != "" && backlog > 0 {

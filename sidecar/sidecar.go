@@ -14,21 +14,16 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/tracking"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sidecar/syslog"
 	"github.com/sluicemq/sluice/sidecar/tail"
@@ -93,11 +88,9 @@ type HTTPDoor struct {
 // Sidecar takes local traffic into a spool and forwards it. It is the list of
 // its parts.
 type Sidecar struct {
+	forwarding
 	oneWay oneWayDrops
-	spool  *spool.Spool
-	engine *broker.Broker
 	ingest *ingest.Path
-	lanes  *lanes.Set
 	http   *web.Door
 
 	listeners listeners
@@ -105,21 +98,14 @@ type Sidecar struct {
 	topics    topicKeeper
 	rings     ringCheck
 
-	streams   *streams.Table
-	edge      *edge.Edge
-	letters   *deadletters.Store
 	downlinks *downlink.Set
-	monitor   *status.Monitor
 	log       *slog.Logger
 
 	checkpoints *checkpoints.Store // of the downlinks
-	expiry      *expiry.Judge
 	commands    *tracking.Tracker
 
 	unregister func() // removes the parts from Options.Health
 
-	settings atomic.Pointer[Settings]
-	features atomic.Pointer[map[string]forward.Features] // of the senders, by upstream
 	stopping atomic.Bool
 }
 
@@ -152,20 +138,20 @@ func (o *Options) setDefaults() {
 func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	o.setDefaults()
 	o.FS = sp.State().On(o.FS)
-	s := &Sidecar{spool: sp, log: o.Logger}
+	s := &Sidecar{forwarding: forwarding{spool: sp}, log: o.Logger}
 	s.rings = ringCheck{s: s, rings: map[identity.Hop]ring{}}
 	s.settings.Store(o.settings())
 	if err := s.openEdge(o, sp); err != nil {
 		return nil, err
 	}
-	if err := s.openStreams(o, sp); err != nil {
+	if err := s.openStreams(o, s.pendingDelays); err != nil {
 		return nil, err
 	}
 	s.expiry = s.newExpiry()
 	if err := s.openCommands(o); err != nil {
 		return nil, err
 	}
-	if err := s.openLetters(o, sp); err != nil {
+	if err := s.openLetters(o); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -242,11 +228,8 @@ func (s *Sidecar) Run(ctx context.Context) error {
 		return s.runHTTP(open)
 	})
 	group.Go(func() error { return s.engine.Run(ctx) })
-	group.Go(func() error { return s.streams.Run(ctx) })
-	group.Go(func() error { return s.lanes.Run(ctx) })
-	group.Go(func() error { return s.letters.Run(ctx) })
+	s.start(ctx, group)
 	group.Go(func() error { return s.downlinks.Run(ctx) })
-	group.Go(func() error { return s.monitor.Run(ctx) })
 	group.Go(func() error { return s.devices.run(ctx) })
 	group.Go(func() error { return s.topics.run(ctx) })
 	group.Go(func() error { s.commands.Run(ctx); return nil })

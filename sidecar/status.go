@@ -3,7 +3,6 @@ package sidecar
 import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -14,7 +13,7 @@ func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
 	from := status.Sources{
 		Edge: s.edge.ID(), Spool: sp, Lanes: s.lanes, Totals: s.engine.Totals,
 		Streams:     s.streams.Status,
-		Policy:      func(topic string) *streams.Policy { return s.streams.Of(topic).Policy() },
+		Policy:      s.policy,
 		DeadLetters: s.letters.Status,
 		Delayed:     s.delayStatus,
 		Upcoming:    s.upcoming,

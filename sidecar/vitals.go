@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
@@ -16,7 +17,15 @@ const probeWithin = 10 * time.Second
 // Vitals says, by names for people, why things do not work, and nil for those that do: of the
 // sidecar itself, and of the chosen upstreams with their lanes and downlinks.
 func (s *Sidecar) Vitals(ctx context.Context, chosen func(upstream string) bool) map[string]error {
-	vitals := map[string]error{"the sidecar": s.Progressing()}
+	progress := s.Progressing()
+	vitals := s.upstreamVitals(ctx, chosen, s.downlinks.Status)
+	vitals["the sidecar"] = progress
+	return vitals
+}
+
+// upstreamVitals is Vitals without the sidecar itself. downlinks may be nil.
+func (s *forwarding) upstreamVitals(ctx context.Context, chosen func(upstream string) bool, downlinks func() []downlink.Status) map[string]error {
+	vitals := map[string]error{}
 	probed := s.probe(ctx, chosen)
 	note := func(name, upstream string, part health.Part) {
 		if away, ok := probed[upstream]; ok {
@@ -35,14 +44,17 @@ func (s *Sidecar) Vitals(ctx context.Context, chosen func(upstream string) bool)
 	for i, l := range status.Lanes {
 		note("upstream "+l.Upstream+" for topic "+l.Topic, l.Upstream, lanes.Status{Lanes: status.Lanes[i : i+1]})
 	}
-	for _, d := range s.downlinks.Status() {
+	if downlinks == nil {
+		return vitals
+	}
+	for _, d := range downlinks() {
 		note("upstream "+d.Upstream+" for downlink "+d.Name, d.Upstream, d)
 	}
 	return vitals
 }
 
 // probe asks the upstreams themselves: a lane that has nothing to send is online whatever it leads to.
-func (s *Sidecar) probe(ctx context.Context, chosen func(upstream string) bool) map[string]error {
+func (s *forwarding) probe(ctx context.Context, chosen func(upstream string) bool) map[string]error {
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
 	answers := map[string]error{}

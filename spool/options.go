@@ -89,6 +89,9 @@ type Options struct {
 	// stays, and appends are refused when the store is full of it. The room of
 	// all else comes back, also where it is newer.
 	KeepUnread bool
+	// AgeSparesUnread is for a store without KeepUnread: no age limit deletes or hides what a cursor has not passed.
+	// A lack of space does. The cursor then stays before Queue.Min, also across restarts, until its owner has reported the loss.
+	AgeSparesUnread bool
 	// CompressBacklog compresses what cursors hold once it makes space short. It needs KeepUnread.
 	// Versions without this option reject the store until the cursors have passed those messages.
 	CompressBacklog bool
@@ -187,7 +190,7 @@ func (o *Options) logOptions() commitlog.Options {
 func (o *Options) queueOptions(seeded *seed.Trailer) consumequeue.Options {
 	return consumequeue.Options{
 		Packed: o.PackQueues, FileEntries: o.QueueFileEntries, MaxOpenFiles: o.MaxOpenFiles,
-		DelayLevels: o.DelayLevels, CursorInterval: o.CursorInterval, Seed: seeded,
+		DelayLevels: o.DelayLevels, CursorInterval: o.CursorInterval, Seed: seeded, CursorsStay: o.AgeSparesUnread,
 	}
 }
 
@@ -195,6 +198,6 @@ func (o *Options) retentionOptions() retention.Options {
 	return retention.Options{
 		Policy:   retention.Policy{MaxAge: o.MaxAge, MaxUsed: o.MaxUsed},
 		MaxBytes: o.MaxBytes, MinFree: o.MinFree, KeepUnread: o.KeepUnread, AsyncFlush: o.Flush == FlushAsync, TopicMaxAge: o.TopicMaxAge,
-		PeerLimits: o.PeerLimits, Compress: o.CompressBacklog && o.KeepUnread,
+		PeerLimits: o.PeerLimits, Compress: o.CompressBacklog && o.KeepUnread, AgeSparesUnread: o.AgeSparesUnread,
 	}
 }

@@ -84,15 +84,15 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 		if ctx.Err() != nil {
 			break
 		}
-		if err == nil && s.drain && r.Sidecar == nil {
-			return usagef("--until-drained needs a sidecar, and this process has none")
+		if err == nil && s.drain && r.Forwarding() == nil {
+			return usagef("--until-drained needs a sidecar or a broker's master with routes, and this process has neither")
 		}
 		if err := s.show(w, r, err); err != nil {
 			return err
 		}
 		if err == nil {
 			if s.drain {
-				left = r.Sidecar.Remaining()
+				left = r.Forwarding().Remaining()
 				s.began = cmp.Or(s.began, r.Time)
 			}
 			if done, err := s.outcome(ctx, r); done {
@@ -113,17 +113,17 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 // outcome reports whether the command ends with a report, and with which error.
 func (s *statusCommand) outcome(ctx context.Context, r *monitor.Report) (done bool, err error) {
 	switch {
-	case s.drain && r.Sidecar.Replication != nil && r.Sidecar.Replication.Role == replica.Slave:
+	case s.drain && r.Forwarding().Replication != nil && r.Forwarding().Replication.Role == replica.Slave:
 		return true, errors.New("this replica is a slave and does not know what is undelivered; run the command at the master")
-	case s.drain && r.Sidecar.Drained():
-		err = r.Sidecar.Remaining().Err()
+	case s.drain && r.Forwarding().Drained():
+		err = r.Forwarding().Remaining().Err()
 	case s.drain && slices.ContainsFunc(r.Health, func(p health.Problem) bool { return p.Code == enroll.JoinNeeded.Code }):
 		if s.refusedAt.IsZero() && s.ctl.call(ctx, http.MethodPost, node.RetryRoute, nil, new(struct{})) == nil {
 			s.refusedAt = time.Now()
 		}
-		return time.Since(s.refusedAt) > admissionWait, fmt.Errorf("%d undelivered, and the edge has to join again before it can forward them", r.Sidecar.Remaining().Total)
-	case s.drain && r.Sidecar.ExhaustedSince(s.began):
-		err = s.ctl.completeError(errors.Join(r.Sidecar.Remaining().Err(), r.Sidecar.WaitingErr()))
+		return time.Since(s.refusedAt) > admissionWait, fmt.Errorf("%d undelivered, and the edge has to join again before it can forward them", r.Forwarding().Remaining().Total)
+	case s.drain && r.Forwarding().ExhaustedSince(s.began):
+		err = s.ctl.completeError(errors.Join(r.Forwarding().Remaining().Err(), r.Forwarding().WaitingErr()))
 	case s.watch:
 		return false, nil
 	}

@@ -54,6 +54,9 @@ func renderStatus(r *monitor.Report, view *status.View) string {
 	if r.BrokerReplication != nil {
 		out.WriteString(renderReplica(r.BrokerReplication))
 	}
+	if r.Broker != nil && r.Broker.Forwarding != nil {
+		out.WriteString("\n" + view.RenderForwarding(r.Broker.Forwarding))
+	}
 	if n := r.Namesrv; n != nil {
 		fmt.Fprintf(&out, "\nNamesrv  brokers %d, topics %d, connections %d\n", n.Brokers, n.Topics-n.SystemTopics, n.Connections)
 	}

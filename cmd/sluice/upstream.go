@@ -19,7 +19,7 @@ import (
 )
 
 func newUpstream(s streams) *cobra.Command {
-	cmd := group("upstream", "Manage a running sidecar's upstreams and their backlogs",
+	cmd := group("upstream", "Manage the upstreams of a running sidecar or broker, and their backlogs",
 		"  sluice upstream list\n  sluice upstream profile core lte")
 	cmd.AddCommand(newUpstreamList(), newUpstreamProfile(), newUpstreamDrain(), newUpstreamTransfer(), newUpstreamDiscard(s),
 		newUpstreamReplay(), newUpstreamDismiss(s), newUpstreamSkip())
@@ -143,10 +143,10 @@ For ten minutes after a success, a reload is allowed to remove the upstream.`,
 // explainWait prints what throttles an upstream, and returns what waits for it. That is empty if the sidecar does not respond.
 func explainWait(ctx context.Context, out io.Writer, ctl *controlFlags, upstream string) (left undelivered.Summary, waiting lanes.Waiting) {
 	r, err := fetchStatus(ctx, ctl)
-	if err != nil || r.Sidecar == nil {
+	if err != nil || r.Forwarding() == nil {
 		return left, waiting
 	}
-	for _, u := range r.Sidecar.Upstreams {
+	for _, u := range r.Forwarding().Upstreams {
 		if u.Name != upstream {
 			continue
 		}
@@ -155,7 +155,7 @@ func explainWait(ctx context.Context, out io.Writer, ctl *controlFlags, upstream
 			fmt.Fprintf(out, "sluice: %s is throttled: %s\n", upstream, u.LastError)
 		}
 	}
-	return r.Sidecar.Remaining().For(upstream), waiting
+	return r.Forwarding().Remaining().For(upstream), waiting
 }
 
 func newUpstreamTransfer() *cobra.Command {

@@ -85,7 +85,7 @@ var (
 	deadLetters = health.Kind{Code: "dead-letters", Severity: health.Degraded, Leftover: true,
 		Fix: "'sluice dlq list' gives the reasons. Correct them and replay the messages, or drop them."}
 	deadLettersFull = health.Kind{Code: "dead-letters-full", Severity: health.Degraded,
-		Fix: "Replay or drop some with 'sluice dlq', or raise the limits in sidecar.dead_letters."}
+		Fix: "Replay or drop some with 'sluice dlq', or raise the limits in dead_letters."}
 	deadLettersDamaged = health.Kind{Code: "dead-letters-damaged", Severity: health.Degraded, Leftover: true,
 		Fix: "Inspect and remove dead-letters/*.damaged in the store's directory, then restart."}
 	replayWaiting = health.Kind{Code: "replay-waiting", Severity: health.Degraded, Leftover: true,

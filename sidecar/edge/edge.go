@@ -32,6 +32,8 @@ type Options struct {
 	Logger *slog.Logger // nil: discard
 	// CopyIDs promises that the caller sets the CopyID of each message that it forwards; see CopyAt.
 	CopyIDs bool
+	// IDPrefix takes the place of the host's name in the default ID.
+	IDPrefix string
 }
 
 // An Edge is safe for concurrent use. It has no goroutine.
@@ -65,7 +67,7 @@ func Open(o Options) (*Edge, error) {
 		return nil, fmt.Errorf("open the edge's ledger: %w", err)
 	}
 	if was == nil {
-		was = &state{header: header{ID: newID(), Epoch: forward.NewEpoch()}}
+		was = &state{header: header{ID: newID(o.IDPrefix), Epoch: forward.NewEpoch()}}
 	}
 	o.ID = cmp.Or(o.ID, was.ID)
 	if err := cargo.CheckEdge(o.ID); err != nil {
@@ -115,23 +117,26 @@ func (e *Edge) queue(s forward.Source) *spool.Queue {
 func DefaultID(fsys segment.FS, dir, except string) string {
 	was, _ := statefile.ReadCopy(fsys, filepath.Join(dir, "edge.json"), (*state).check)
 	if was == nil {
-		return newID()
+		return newID("")
 	}
 	id := was.ID
 	if c := was.Copies; c != nil && len(c.Edges) > 0 {
 		id = c.Edges[len(c.Edges)-1]
 	}
 	if id == except {
-		return newID()
+		return newID("")
 	}
 	return id
 }
 
 // newID does not rely on the host's name: whole fleets have the same.
-func newID() string {
+func newID(prefix string) string {
 	end := "-" + strings.ToLower(forward.NewEpoch()[:8])
-	if host, err := os.Hostname(); err == nil && cargo.CheckEdge(host+end) == nil {
-		return host + end
+	if prefix == "" {
+		prefix, _ = os.Hostname() // it stays empty after an error
+	}
+	if prefix != "" && cargo.CheckEdge(prefix+end) == nil {
+		return prefix + end
 	}
 	return "edge" + end
 }

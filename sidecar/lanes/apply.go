@@ -17,7 +17,7 @@ import (
 // Check reports whether Apply can take the settings, and changes nothing. It rejects the removal of an
 // upstream with a backlog, unless another takes that over, or Drain or Discard has just dealt with it.
 func (s *Set) Check(to Settings) error {
-	rules, err := to.compile()
+	rules, err := s.compile(to)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (f Forecast) Heir(upstream, topic string) string { return f.heirs[laneKey{u
 // Forecast changes nothing. Its result is empty for invalid settings.
 func (s *Set) Forecast(to Settings) Forecast {
 	f := Forecast{map[string]int64{}, map[laneKey]string{}}
-	rules, err := to.compile()
+	rules, err := s.compile(to)
 	if err != nil {
 		return f
 	}
@@ -87,7 +87,7 @@ func (s *Set) RollBack(to Settings) { s.apply(to, true) }
 func (s *Set) apply(to Settings, rollBack bool) {
 	s.operating.Lock()
 	defer s.operating.Unlock()
-	rules, err := to.compile()
+	rules, err := s.compile(to)
 	if err != nil {
 		s.o.Logger.Error("cannot apply the settings; routes keep the current ones", "err", err)
 		return
@@ -285,12 +285,13 @@ func (s *Set) dropLanes(old *plan, rollBack bool) {
 		for _, c := range cursors {
 			backlog += before(c)
 		}
-		switch r, othersForward := s.releaseOf(l.upstream), len(s.Readers(l.topic)) > 0; {
+		inBroker := s.o.InBroker != "" // whose topics need no route
+		switch r, othersForward := s.releaseOf(l.upstream), len(s.Readers(l.topic)) > 0 || inBroker; {
 		case r.how == discarded:
 			s.retiring[l] = r
 		case rollBack && added && (othersForward || forward.Implicit(l.topic)):
 			undone[l.upstream] = append(undone[l.upstream], cursors...)
-		case forward.Implicit(l.topic), backlog == 0 && othersForward:
+		case forward.Implicit(l.topic), backlog == 0 && othersForward, r.how == drained && inBroker:
 			s.retiring[l] = release{how: drained, when: time.Now().Add(graceTime)}
 		}
 	}

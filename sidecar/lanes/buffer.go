@@ -139,6 +139,9 @@ func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *tim
 			return err
 		}
 	}
+	if s.o.InBroker != "" {
+		b.room = stampRelayed(b.room, m, s.o.InBroker)
+	}
 	if s.o.CopyAt != nil {
 		m.CopyID = s.o.CopyAt(m.PhysicalOffset)
 	}

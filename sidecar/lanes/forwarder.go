@@ -338,6 +338,9 @@ func (f *forwarder) prepareLocked(ctx context.Context) (err error) {
 		return err
 	}
 	f.advance(mainTrack, min(set.o.Streams.Floor(f.queue), f.queue.DispatchedMax()))
+	if err := f.skipDeletedLocked(ctx); err != nil {
+		return err
+	}
 	for s := f.spanFrom(mainTrack, 0, openEnd); s.in != nil && s.in.whole() && !s.empty(); s = f.spanFrom(mainTrack, 0, openEnd) {
 		f.advance(mainTrack, s.to)
 	}

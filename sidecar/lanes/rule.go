@@ -35,6 +35,7 @@ type rule struct {
 	lanerule.Compiled
 
 	formerNames []string // of the upstream, which messages from its downlinks may still carry
+	brokerID    string   // see Options.InBroker
 }
 
 // Check tells what is wrong with the filter or the templates. The error begins with the name of
@@ -61,7 +62,7 @@ func (r *Rule) Matches(topic string) bool {
 func (r *rule) wants(properties []byte) bool {
 	if bytes.Contains(properties, []byte("SLUICE_")) {
 		from, down := message.Property(properties, PropertyFrom)
-		if localOnly(properties) || down && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from)) || slices.Contains(r.formerNames, string(from))) {
+		if localOnly(properties) || hasReturned(properties, r.brokerID) || down && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from)) || slices.Contains(r.formerNames, string(from))) {
 			return false
 		}
 	}
@@ -77,9 +78,9 @@ func (rs rules) of(topic string) (found rules) {
 	}
 	for _, r := range rs {
 		switch {
-		case found.to(r.Upstream) != nil:
+		case found.to(r.Upstream) != nil, r.brokerID != "" && staysInBroker(topic):
 		case forward.Implicit(topic):
-			found = append(found, &rule{Rule: Rule{Upstream: r.Upstream, Failover: r.Failover}})
+			found = append(found, &rule{Rule: Rule{Upstream: r.Upstream, Failover: r.Failover}, brokerID: r.brokerID})
 		case r.Matches(topic):
 			found = append(found, r)
 		}

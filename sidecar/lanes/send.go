@@ -214,7 +214,7 @@ func (f *forwarder) fill(ctx context.Context, t *transmission, b *buffer) error 
 	// Both tracks pass the holes in a partial split. Only the main track reports them.
 	if from < goneTo && (t.track == mainTrack || t.in.whole()) {
 		f.log().Error("messages are gone from the spool before they were forwarded", "from", from, "to", goneTo)
-		f.owed.gap = streams.Gap{From: from, To: goneTo, Count: goneTo - from, Cause: streams.Damaged}
+		f.owed.gap = streams.Gap{From: from, To: goneTo, Count: goneTo - from, Cause: f.causeOfHole(goneTo)}
 	}
 	return f.recordLossLocked(ctx)
 }

@@ -53,6 +53,9 @@ type Options struct {
 	Accepted func() int64 // messages taken from producers so far
 	Logger   *slog.Logger
 
+	// InBroker is the id under which a broker forwards from its own store, or "" in a sidecar. A broker's retention
+	// can delete unsent messages; see RecordDeletions.
+	InBroker string
 	// Handover says that a successor waits for the stop, which then does not wait for an upstream that is down.
 	Handover bool
 	// Ledger returns the ledger that the senders of an upstream use, also for a name that is no longer

@@ -24,6 +24,22 @@ func (r *Report) WriteMetrics(w io.Writer) error {
 	return writeLaneMetrics(w, r)
 }
 
+// WriteForwardingMetrics writes only the series of upstreams, routes, dead letters and gaps, which a broker has too.
+func (r *Report) WriteForwardingMetrics(w io.Writer) error {
+	if err := exposition.Write(w, func(s metrics.Series) { series{s}.gaps(r); series{s}.forwarding(r) }); err != nil {
+		return err
+	}
+	return writeLaneMetrics(w, r)
+}
+
+func (s series) forwarding(r *Report) {
+	s.deadLetters(r)
+	s.undelivered(r.Remaining())
+	for _, u := range r.Upstreams {
+		s.with("upstream", u.Name).upstream(u)
+	}
+}
+
 // CollectStore writes the series of a report from NewStore. Those of its spool and memory get a prefix.
 func (r *Report) CollectStore(s metrics.Series, prefix string) {
 	storestatus.Collect(s, prefix, storestatus.Spool(r.Spool), r.Memory, r.Replication)
@@ -36,15 +52,11 @@ func (r *Report) collect(s series) {
 	if !r.forwards() {
 		return
 	}
-	s.deadLetters(r)
+	s.forwarding(r)
 	s.delayed(r.Delayed)
-	s.undelivered(r.Remaining())
 	s.doors(r)
 	brokerstats.CollectDeadLetters(s.Series, brokerstats.Ranking(r.groupLetters))
 	brokerstats.CollectUnacknowledged(s.Series, brokerstats.Rank(ask(r.unacknowledged)))
-	for _, u := range r.Upstreams {
-		s.with("upstream", u.Name).upstream(u)
-	}
 	s.Count("unrouted_topics", int64(r.Unrouted.Count-r.Unrouted.Local), "Topics with messages that no route forwards and no consumer reads, except local topics.")
 	for _, st := range r.Streams {
 		s.with("stream", st.Name).stream(st)
@@ -71,6 +83,10 @@ func (s series) process(r *Report) {
 	s.Count("accepted_messages_total", r.Accepted, "Messages stored for local producers.")
 	s.Count("refused_messages_total", r.Refused, "Messages that the store rejected.")
 	s.Count("repeated_messages_total", r.Repeated, "Messages that producers sent again, and that were not stored again.")
+	s.gaps(r)
+}
+
+func (s series) gaps(r *Report) {
 	s.Count("gap_records_total", r.Gaps.Records, "Gap records, which describe lost messages, since the store was created.")
 	s.Count("gap_records_waiting", int64(r.Gaps.Waiting), "Gap records that are not in their topic yet.")
 }

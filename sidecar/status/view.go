@@ -46,9 +46,7 @@ func (v *View) Render(r *Report) string {
 	if r.Spool.CompressedBytes > 0 {
 		fmt.Fprintf(&v.out, "         with %s of messages in compressed form\n", Size(r.Spool.CompressedBytes))
 	}
-	if r.Gaps.Records > 0 {
-		fmt.Fprintf(&v.out, "Gaps     %d recorded; see 'sluice gaps'\n", r.Gaps.Records)
-	}
+	v.gaps(r)
 	v.upstreams(r)
 	v.lanes(r)
 	v.unrouted(r)
@@ -60,6 +58,24 @@ func (v *View) Render(r *Report) string {
 		fmt.Fprintf(&v.out, "\n%s\n", strings.Join(notes, "\n"))
 	}
 	return v.out.String()
+}
+
+// RenderForwarding returns only the lines about upstreams and routes, which a broker has too.
+func (v *View) RenderForwarding(r *Report) string {
+	v.out.Reset()
+	v.backlog(r)
+	v.undelivered(r.Remaining())
+	v.gaps(r)
+	v.upstreams(r)
+	v.lanes(r)
+	v.doubts(r)
+	return v.out.String()
+}
+
+func (v *View) gaps(r *Report) {
+	if r.Gaps.Records > 0 {
+		fmt.Fprintf(&v.out, "Gaps     %d recorded; see 'sluice gaps'\n", r.Gaps.Records)
+	}
 }
 
 func (v *View) backlog(r *Report) {

@@ -105,6 +105,17 @@ func (b *book) has(g *Gap) bool {
 	})
 }
 
+// cutKnownStart takes from a broker's deletion what is accounted for. After a crash, the cursor finds those messages
+// again, together with any that were deleted since.
+func (b *book) cutKnownStart(g *Gap) {
+	for i := range b.Gaps {
+		o := &b.Gaps[i]
+		if g.Cause == StoreFull && o.sameKind(g) && o.Count == o.To-o.From && o.From <= g.From && g.From < o.To && o.To < g.To {
+			g.From, g.Count = o.To, g.To-o.To
+		}
+	}
+}
+
 func (b *book) credit(g *Gap, arrived int64) {
 	arrived = min(arrived, g.Count-g.Arrived)
 	g.Arrived += arrived

@@ -19,7 +19,7 @@ type Cause string
 const (
 	Overflowed Cause = "overflow"      // over max_bytes or max_messages of a stream that drops its oldest
 	TooOld     Cause = "max-age"       // over max_age of such a stream
-	StoreFull  Cause = "store-full"    // such a stream made room in the store or on the disk
+	StoreFull  Cause = "store-full"    // such a stream, or a broker, made room in the store or on the disk
 	Expired    Cause = "expired"       // their time to live was over
 	Deleted    Cause = "topic-deleted" // an operator deleted their topic
 	Discarded  Cause = "discarded"     // an operator gave up their stream or upstream

@@ -107,6 +107,14 @@ func (t *Table) Dropped() (messages int64, newest time.Time) {
 	return messages, newest
 }
 
+// LostTo returns the messages lost to one cause since the store was created.
+func (t *Table) LostTo(cause Cause) (messages int64) {
+	for _, byCause := range t.ledger.read().Lost {
+		messages += byCause[cause].Messages
+	}
+	return messages
+}
+
 // ReadGaps returns what the ledger in a directory says, and changes nothing there.
 func ReadGaps(dir string) (Gaps, error) {
 	var b book

@@ -33,6 +33,7 @@ func (t *Table) Lost(ctx context.Context, g Gap) error {
 	if g = t.stamp(g); now.has(&g) {
 		return nil
 	}
+	now.cutKnownStart(&g)
 	add := func(b *book) { t.record(b, g) }
 	err := t.ledger.write(add)
 	if segment.NoSpace(err) {

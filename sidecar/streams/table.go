@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -135,6 +136,23 @@ func (t *Table) Attach(e Engine) error {
 	t.Apply(t.o.Settings)
 	t.round()
 	return nil
+}
+
+// Follow takes in what was appended without passing the Table, which is then not its engine's Gate.
+func (t *Table) Follow() {
+	t.fence.RLock()
+	defer t.fence.RUnlock()
+	for q := range t.spool.Queues() {
+		if len(q.Cursors()) == 0 {
+			continue
+		}
+		if t.lookup(q) == nil {
+			_, _ = t.open(q) // fails only if the spool is closed
+		}
+		if slices.ContainsFunc(q.Cursors(), func(c *spool.Cursor) bool { return c.Offset() < q.DispatchedMax() }) {
+			t.traffic.Notify()
+		}
+	}
 }
 
 // Of returns the stream of a topic.

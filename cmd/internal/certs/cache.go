@@ -84,7 +84,7 @@ func (cache *Cache) load(files pemFiles) (*certificate, error) {
 // SetUpstreams selects the upstreams whose files are watched and reported.
 func (cache *Cache) SetUpstreams(c *configs.Config) {
 	var files []pemFiles
-	for _, u := range c.Sidecar.Upstreams {
+	for _, u := range c.Forwarding().Upstreams {
 		if u.TLS.Enabled {
 			files = append(files, pemFiles{certFile: u.TLS.CA}, pemFiles{u.TLS.Cert, u.TLS.Key})
 		}

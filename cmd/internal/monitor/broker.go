@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/serving"
@@ -23,6 +24,8 @@ type Broker struct {
 	brokerstats.Totals
 	Spool  status.Spool      `json:"spool"`
 	Memory []membudget.Usage `json:"memory,omitempty"`
+	// Forwarding is nil unless the broker is a master that has or has had routes.
+	Forwarding *status.Report `json:"forwarding,omitempty"`
 }
 
 // A BrokerSource watches the broker role across role changes, which replace its engine and its spool.
@@ -57,6 +60,27 @@ func (b *BrokerSource) spoolStats() spool.Stats {
 	stats := spool.Stats{DiskFree: -1}
 	b.use(func(part serving.Broker) { stats = part.Spool.Stats() })
 	return stats
+}
+
+// forwarding returns the report on the broker's routes, or nil.
+func (b *BrokerSource) forwarding() (r *status.Report) {
+	b.use(func(part serving.Broker) {
+		if part.Router != nil {
+			r = part.Router.Status()
+		}
+	})
+	return r
+}
+
+// withRoutes returns the problems of a broker's store and those of its routes, whose report repeats some of the former.
+func withRoutes(store health.List, routes *status.Report) health.List {
+	if routes == nil {
+		return store
+	}
+	repeated := func(p health.Problem) bool {
+		return slices.ContainsFunc(store, func(q health.Problem) bool { return p.Code == q.Code && p.Subject == q.Subject })
+	}
+	return health.Gather(store, slices.DeleteFunc(slices.Clone(routes.Health), repeated))
 }
 
 // read returns the report on the store, and the engine's statistics, which are zero between roles.

@@ -21,6 +21,10 @@ func (r *Report) writeMetrics(w io.Writer, collectors []func(metrics.Series)) er
 		if err := r.withSidecar().WriteMetrics(w); err != nil {
 			return err
 		}
+	} else if routes := r.Forwarding(); routes != nil {
+		if err := routes.WriteForwardingMetrics(w); err != nil {
+			return err
+		}
 	}
 	return exposition.Write(w, func(s metrics.Series) {
 		r.collect(s)

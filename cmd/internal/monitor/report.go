@@ -65,6 +65,14 @@ func (r *Report) Replica() *replica.Status {
 	return r.BrokerReplication
 }
 
+// Forwarding returns the report of the sidecar or of the broker's routes, or nil.
+func (r *Report) Forwarding() *status.Report {
+	if r.Sidecar == nil && r.Broker != nil {
+		return r.Broker.Forwarding
+	}
+	return r.Sidecar
+}
+
 // Report reads all roles. The caller must not change the lists of the result.
 func (m *Monitor) Report() *Report { return m.report(&m.Sources, brokerstats.Lag) }
 
@@ -78,8 +86,10 @@ func (m *Monitor) report(from *Sources, detail brokerstats.Detail) *Report {
 	}
 	if from.Broker != nil {
 		store, reading := from.Broker.read(detail)
+		routes := from.Broker.forwarding()
+		store.Health = withRoutes(store.Health, routes)
 		verdict, _, _ := store.Health.Summarize()
-		r.Broker = &Broker{Name: from.Broker.name, Status: status.Verdict(verdict), Totals: reading.Totals, Spool: status.Spool(store.Spool)}
+		r.Broker = &Broker{Name: from.Broker.name, Status: status.Verdict(verdict), Totals: reading.Totals, Spool: status.Spool(store.Spool), Forwarding: routes}
 		if from.Broker.memory != nil {
 			r.Broker.Memory = from.Broker.memory()
 		}

@@ -26,8 +26,8 @@ func (m *Monitor) Summary() *Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if began := time.Now(); !began.Before(c.expires) {
-		if c.report = m.Report(); c.report.Sidecar != nil {
-			c.report.Sidecar.Lanes, c.report.Sidecar.Orphans = nil, nil
+		if c.report = m.Report(); c.report.Forwarding() != nil {
+			c.report.Forwarding().Lanes, c.report.Forwarding().Orphans = nil, nil
 		}
 		c.expires = time.Now().Add(min(max(summaryReuse*time.Since(began), minSummaryReuse), maxSummaryReuse))
 	}

@@ -4,14 +4,18 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/observe/metrics"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -21,6 +25,11 @@ func (n *Node) openBroker(c *configs.Config) error {
 			b.Edges().Collect(s)
 		}
 	})
+	if !c.Has(configs.RoleSidecar) {
+		for _, path := range routerCalls {
+			n.routes.HandleFunc(path, n.controlRouter)
+		}
+	}
 	if replicates(c, configs.RoleBroker) {
 		return n.openReplicatedBroker(c)
 	}
@@ -36,7 +45,7 @@ func (n *Node) openBroker(c *configs.Config) error {
 	if err != nil {
 		return err
 	}
-	service, err := n.newBrokerService(o, store)
+	service, err := n.newBrokerService(c, o, store)
 	if err != nil {
 		return err
 	}
@@ -54,20 +63,49 @@ func (n *Node) watchBroker(c *configs.Config, replication func() replica.Status)
 }
 
 // newBrokerService builds a broker and puts it into its slot: once without replication, and else at each promotion.
-func (n *Node) newBrokerService(o broker.Options, store *spool.Spool) (replica.Service, error) {
+func (n *Node) newBrokerService(c *configs.Config, o broker.Options, store *spool.Spool) (replica.Service, error) {
+	part := serving.Broker{Spool: store}
+	routes := !c.Has(configs.RoleSidecar)
+	if routes {
+		o.DeleteTopic = func(topic string, remove func() error) error { return part.Router.DeleteTopic(topic, remove) }
+	}
 	b, err := broker.New(o, store)
 	if err != nil {
 		return nil, err
 	}
-	return wrappedService{b, n.holdBroker(serving.Broker{Engine: b, Master: b, Spool: store})}, nil
+	part.Engine, part.Master = b, b
+	if routes {
+		if part.Router, err = n.newRouter(c, &o, part); err != nil {
+			b.Close()
+			return nil, err
+		}
+	}
+	return wrappedService{b, n.holdBroker(part)}, nil
+}
+
+func (n *Node) newRouter(c *configs.Config, o *broker.Options, b serving.Broker) (*sidecar.Router, error) {
+	settings, err := n.routeSettings(c)
+	if err != nil {
+		return nil, err
+	}
+	return sidecar.NewRouter(sidecar.RouterOptions{Settings: settings, Broker: o}, b.Master, b.Spool)
 }
 
 // holdBroker puts a broker or its standby into the slot and the health registry, and returns the function that runs it.
 func (n *Node) holdBroker(b serving.Broker) func(context.Context) error {
-	unregister := n.monitor.Health.Add(monitor.RoleBroker, b.Spool, b.Engine)
+	parts := []health.Part{b.Spool, b.Engine}
+	if b.Router != nil {
+		parts = append(parts, b.Router)
+	}
+	unregister := n.monitor.Health.Add(monitor.RoleBroker, parts...)
 	return n.broker.Hold(b, func(ctx context.Context) error {
 		defer unregister()
-		return b.Engine.Run(ctx)
+		group, ctx := errgroup.WithContext(ctx)
+		group.Go(func() error { return b.Engine.Run(ctx) })
+		if b.Router != nil {
+			group.Go(func() error { return b.Router.Run(ctx) })
+		}
+		return group.Wait()
 	})
 }
 

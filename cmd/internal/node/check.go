@@ -35,6 +35,7 @@ func Check(c *configs.Config, running bool) []configs.Problem {
 	if c.Has(configs.RoleSidecar) {
 		k.sidecar()
 	}
+	k.upstreams(c.Forwarding())
 	return k.problems
 }
 
@@ -121,8 +122,11 @@ func (k *checker) sidecar() {
 	}
 	_, err := ingestSettings(k.c)
 	k.add("sidecar.inputs", err)
-	for _, name := range slices.Sorted(maps.Keys(k.c.Sidecar.Upstreams)) {
-		u, key := k.c.Sidecar.Upstreams[name], "sidecar.upstreams."+name
+}
+
+func (k *checker) upstreams(f configs.Forwarding) {
+	for _, name := range slices.Sorted(maps.Keys(f.Upstreams)) {
+		u, key := f.Upstreams[name], f.UpstreamKey(name)
 		authority, own := u.TLS, u.TLS
 		authority.Cert, own.CA = "", ""
 		_, err := k.certs.ClientConfig(authority)

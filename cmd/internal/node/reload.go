@@ -52,11 +52,11 @@ type reloadTarget struct{ *Node }
 
 // Check reports whether next can be applied, and its effects on stored data.
 func (t reloadTarget) Check(old, next *configs.Config) (effects []string, err error) {
-	s := t.Sidecar()
+	s := t.forwarder()
 	if _, err := readCredentials(&next.Access); err != nil || s == nil {
 		return nil, err
 	}
-	settings, err := t.nextSidecarSettings(s, old, next, configs.Diff(old, next))
+	settings, err := t.nextSettings(s, old, next, configs.Diff(old, next))
 	if err != nil {
 		return nil, err
 	}
@@ -66,21 +66,21 @@ func (t reloadTarget) Check(old, next *configs.Config) (effects []string, err er
 // Apply puts next into force. It is atomic because, of the steps that can fail, only the last one
 // changes anything.
 func (t reloadTarget) Apply(old, next *configs.Config) error {
-	return t.apply(old, next, (*sidecar.Sidecar).Apply)
+	return t.apply(old, next, forwarder.Apply)
 }
 
 // RollBack implements reload.RollBacker.
 func (t reloadTarget) RollBack(failed, good *configs.Config) error {
-	return t.apply(failed, good, (*sidecar.Sidecar).RollBack)
+	return t.apply(failed, good, forwarder.RollBack)
 }
 
-func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sidecar.Sidecar, sidecar.Settings)) (err error) {
-	s, changes := t.Sidecar(), configs.Diff(old, next)
-	sidecarChanged := s != nil && changes.Touch("sidecar")
+func (t reloadTarget) apply(old, next *configs.Config, applySettings func(forwarder, sidecar.Settings)) (err error) {
+	s, changes := t.forwarder(), configs.Diff(old, next)
+	forwarderChanged := s != nil && changesForwarder(next, changes)
 	var settings sidecar.Settings
 	var secrets map[string]string
-	if sidecarChanged {
-		if settings, err = t.nextSidecarSettings(s, old, next, changes); err != nil {
+	if forwarderChanged {
+		if settings, err = t.nextSettings(s, old, next, changes); err != nil {
 			return err
 		}
 		if secrets, err = upstreamSecrets(next); err != nil {
@@ -90,13 +90,13 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 	if err := t.auth.update(&next.Access); err != nil {
 		return err
 	}
-	if sidecarChanged {
+	if forwarderChanged {
 		for name, secret := range secrets {
 			if useSecret := upstream.Adapt(settings.Upstreams[name].Sender).Features().UseSecret; useSecret != nil {
 				useSecret(secret)
 			}
 		}
-		applySidecar(s, settings)
+		applySettings(s, settings)
 	}
 	t.agent.SetConfig(next)
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
@@ -112,7 +112,7 @@ func (t reloadTarget) apply(old, next *configs.Config, applySidecar func(*sideca
 // upstreamSecrets returns the token or password of each upstream, by name.
 func upstreamSecrets(c *configs.Config) (map[string]string, error) {
 	secrets := map[string]string{}
-	for name, configured := range c.Sidecar.Upstreams {
+	for name, configured := range c.Forwarding().Upstreams {
 		u, err := withLogin(configured)
 		if err != nil {
 			return nil, fmt.Errorf("upstream %s: %w", name, err)
@@ -127,7 +127,7 @@ const RetryRoute = "/v1/retry"
 
 // retryUpstreams ends the pauses after rejected logins, whose cause may have been corrected.
 func (n *Node) retryUpstreams() {
-	if s := n.Sidecar(); s != nil {
+	if s := n.forwarder(); s != nil {
 		s.RetryNow()
 	}
 }
@@ -135,19 +135,22 @@ func (n *Node) retryUpstreams() {
 // Vitals runs the health checks. It skips upstreams that changes do not affect, so that an unrelated
 // outage causes no rollback.
 func (t reloadTarget) Vitals(ctx context.Context, changes configs.Changes) reload.Vitals {
-	s := t.Sidecar()
-	if s == nil || !changes.Touch("sidecar") {
+	s, keys := t.forwarder(), configs.Forwarding{Role: configs.RoleBroker}
+	if t.Sidecar() != nil {
+		keys.Role = configs.RoleSidecar
+	}
+	if s == nil || !changes.Touch(keys.Role) {
 		return nil
 	}
 	return s.Vitals(ctx, func(upstream string) bool {
-		return changes.Touch("sidecar.routes", "sidecar.downlinks", "sidecar.upstreams."+upstream)
+		return changes.Touch(keys.RoutesKey(), "sidecar.downlinks", keys.UpstreamKey(upstream))
 	})
 }
 
-// nextSidecarSettings reuses the senders that changes do not affect. A new sender must reconnect and
+// nextSettings reuses the senders that changes do not affect. A new sender must reconnect and
 // resend the batch in flight, which an upstream without deduplication then stores twice.
-func (t reloadTarget) nextSidecarSettings(s *sidecar.Sidecar, old, next *configs.Config, changes configs.Changes) (sidecar.Settings, error) {
-	settings, err := t.sidecarSettings(next)
+func (t reloadTarget) nextSettings(s forwarder, old, next *configs.Config, changes configs.Changes) (sidecar.Settings, error) {
+	settings, err := t.forwarderSettings(next)
 	if err != nil {
 		return sidecar.Settings{}, err
 	}
@@ -164,7 +167,7 @@ func (t reloadTarget) nextSidecarSettings(s *sidecar.Sidecar, old, next *configs
 // that is edited in the configuration needs a new sender, whose login the health window tests.
 func keepsSender(old *configs.Config, changes configs.Changes, name string, sender upstream.Sender) bool {
 	if upstream.Adapt(sender).Features().UseSecret != nil && old.Stale() {
-		prefix := "sidecar.upstreams." + name
+		prefix := old.Forwarding().UpstreamKey(name)
 		changes = slices.DeleteFunc(slices.Clone(changes), func(c configs.Change) bool {
 			isSecret := c.Key == prefix+".password" || c.Key == prefix+".password_file" || c.Key == prefix+".token"
 			return isSecret && c.Old == c.New // two masks, or one path

@@ -58,7 +58,7 @@ func (b *replicatedBroker) newService(c *configs.Config, store replica.Store) (r
 		return nil, err
 	}
 	o.ID, o.Listeners = 0, []net.Listener{store.Relayed}
-	return b.node.newBrokerService(o, store.Spool)
+	return b.node.newBrokerService(c, o, store.Spool)
 }
 
 func (b *replicatedBroker) newStandby(c *configs.Config, store replica.Store) (replica.Standby, error) {

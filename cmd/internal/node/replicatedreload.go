@@ -42,8 +42,8 @@ func (t replicatedReload) Check(old, next *configs.Config) ([]string, error) {
 		return nil, fmt.Errorf("access: %w", err)
 	}
 	var effects []string
-	if changesSidecar(old, next) {
-		if effects, err = t.checkSidecar(old, next); err != nil {
+	if changesForwarder(next, configs.Diff(old.WithReplicationOf(next), next)) {
+		if effects, err = t.checkForwarder(old, next); err != nil {
 			return effects, err
 		}
 	}
@@ -55,17 +55,13 @@ func (t replicatedReload) Check(old, next *configs.Config) ([]string, error) {
 	return effects, t.replica.Check(ctx, replicaSettings(next))
 }
 
-func changesSidecar(old, next *configs.Config) bool {
-	return next.Has(configs.RoleSidecar) && configs.Diff(old.WithReplicationOf(next), next).Touch("sidecar")
-}
-
-func (t replicatedReload) checkSidecar(old, next *configs.Config) ([]string, error) {
+func (t replicatedReload) checkForwarder(old, next *configs.Config) ([]string, error) {
 	effects, err := t.step(func() ([]string, error) {
-		if t.node.Sidecar() != nil {
+		if t.node.forwarder() != nil {
 			return t.local.Check(old, next)
 		}
-		settings, err := t.node.sidecarSettings(next)
-		if err != nil {
+		settings, err := t.node.forwarderSettings(next)
+		if err != nil || t.standby == nil {
 			return nil, err
 		}
 		return nil, t.standby.Check(settings.Ingest)
@@ -78,19 +74,19 @@ func (t replicatedReload) checkSidecar(old, next *configs.Config) ([]string, err
 
 // Apply puts next into force.
 func (t replicatedReload) Apply(old, next *configs.Config) error {
-	return t.apply(old, next, (*sidecar.Sidecar).Apply)
+	return t.apply(old, next, forwarder.Apply)
 }
 
 // RollBack implements reload.RollBacker.
 func (t replicatedReload) RollBack(failed, good *configs.Config) error {
-	return t.apply(failed, good, (*sidecar.Sidecar).RollBack)
+	return t.apply(failed, good, forwarder.RollBack)
 }
 
 // apply changes the replica first, because a lower min_in_sync may be what the other steps wait for.
 // That cannot be undone, so a later failure is only logged, and the next reload tries again.
-func (t replicatedReload) apply(old, next *configs.Config, applySidecar func(*sidecar.Sidecar, sidecar.Settings)) error {
+func (t replicatedReload) apply(old, next *configs.Config, applySettings func(forwarder, sidecar.Settings)) error {
 	catchUp := func() error {
-		_, err := t.step(func() ([]string, error) { return nil, t.catchUpLocked(applySidecar) })
+		_, err := t.step(func() ([]string, error) { return nil, t.catchUpLocked(applySettings) })
 		return err
 	}
 	t.config.Store(next)
@@ -116,9 +112,9 @@ func (t replicatedReload) apply(old, next *configs.Config, applySidecar func(*si
 }
 
 // catchUpLocked gives the running parts the newest configuration.
-func (t replicatedReload) catchUpLocked(applySidecar func(*sidecar.Sidecar, sidecar.Settings)) error {
+func (t replicatedReload) catchUpLocked(applySettings func(forwarder, sidecar.Settings)) error {
 	next := t.config.Load()
-	if err := t.local.apply(t.applied.WithReplicationOf(next), next, applySidecar); err != nil {
+	if err := t.local.apply(t.applied.WithReplicationOf(next), next, applySettings); err != nil {
 		return err
 	}
 	t.applied = next
@@ -160,11 +156,11 @@ func (t replicatedReload) step(f func() (effects []string, err error)) ([]string
 	}
 }
 
-// Vitals runs the health checks of a sidecar that is running.
+// Vitals runs the health checks of a sidecar or router that is running.
 func (t replicatedReload) Vitals(ctx context.Context, changes configs.Changes) reload.Vitals {
-	before := t.node.Sidecar()
+	before := t.node.forwarder()
 	vitals := t.local.Vitals(ctx, changes)
-	if t.node.Sidecar() != before {
+	if t.node.forwarder() != before {
 		return nil // a role change has stopped it, not the configuration
 	}
 	return vitals

@@ -156,7 +156,7 @@ func (r *replication) newService(role replicatedRole, store replica.Store) (repl
 		r.followUsers()
 		return nil, err
 	}
-	if r.standby != nil { // an unreplicated sidecar beside a broker keeps what it has
+	if r.standby != nil || !c.Has(configs.RoleSidecar) { // an unreplicated sidecar beside a broker keeps what it has
 		r.applied = c
 	}
 	return afterRun(service, func() {

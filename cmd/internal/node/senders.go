@@ -32,7 +32,7 @@ type senderConfig struct {
 }
 
 func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error) {
-	u, err := withLogin(c.Sidecar.Upstreams[name])
+	u, err := withLogin(c.Forwarding().Upstreams[name])
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (n *Node) newNATS(u senderConfig) (upstream.Sender, error) {
 	o := upstream.NATSOptions{
 		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Token: u.Token, CredentialsFile: u.Credentials,
 		Domain: u.Domain, InboxPrefix: u.InboxPrefix, TLSFirst: u.TLSFirst,
-		Order: upstream.OrderMode(u.OrderMode), SharedStream: sharesStream(&u.config.Sidecar, u.name),
+		Order: upstream.OrderMode(u.OrderMode), SharedStream: sharesStream(u.config.Forwarding(), u.name),
 		Stream: u.Stream, Subject: strings.ReplaceAll(u.Subject, "{stream}", u.Stream), MaxPending: int(u.MaxPending),
 		ReadersDecompress: u.ContentEncoding, AckTimeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	}
@@ -81,7 +81,7 @@ func (n *Node) newNATS(u senderConfig) (upstream.Sender, error) {
 // sharesStream reports whether another upstream may put a different copy of a message into the stream
 // of a NATS upstream. Streams are compared by name, because different URLs can lead to one cluster.
 // Identical copies, as after a failover, keep one id so that the stream stores them once.
-func sharesStream(s *configs.Sidecar, name string) bool {
+func sharesStream(s configs.Forwarding, name string) bool {
 	u := s.Upstreams[name]
 	for otherName, other := range s.Upstreams {
 		if otherName == name || other.Kind != configs.KindNATS || other.Stream != u.Stream {
@@ -92,7 +92,7 @@ func sharesStream(s *configs.Sidecar, name string) bool {
 			return (slices.Contains(targets, name) || slices.Contains(targets, otherName)) &&
 				(l.Rename != "" || l.Body != "" || len(l.Set)+len(l.Remove) > 0)
 		}
-		if other.Subject != u.Subject || slices.ContainsFunc(s.Lanes, changesMessages) {
+		if other.Subject != u.Subject || slices.ContainsFunc(s.Routes, changesMessages) {
 			return true
 		}
 	}

@@ -22,9 +22,9 @@ func TestSharesStream(t *testing.T) {
 		"changed body":   {"EDGE", hub.Subject, configs.Lane{Upstream: "hub", Body: "[{body}]"}, true},
 		"unrelated lane": {"EDGE", hub.Subject, configs.Lane{Upstream: "core", Rename: "b"}, false},
 	} {
-		s := &configs.Sidecar{
+		s := configs.Forwarding{
 			Upstreams: map[string]configs.Upstream{"hub": hub, "second": {Kind: configs.KindNATS, Stream: tt.stream, Subject: tt.subject}},
-			Lanes:     []configs.Lane{tt.lane},
+			Routes:    []configs.Lane{tt.lane},
 		}
 		if got := sharesStream(s, "hub"); got != tt.want {
 			t.Errorf("%s: %v", name, got)

@@ -99,30 +99,26 @@ func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.O
 
 // sidecarSettings returns the options that a reload can change. Its senders have not connected yet.
 func (n *Node) sidecarSettings(c *configs.Config) (sidecar.Settings, error) {
-	upstreams, err := n.newUpstreams(c)
+	s, err := n.routeSettings(c)
 	if err != nil {
-		return sidecar.Settings{}, err
+		return s, err
 	}
-	inputs, err := ingestSettings(c)
-	if err != nil {
-		return sidecar.Settings{}, err
-	}
-	return sidecar.Settings{
-		Ingest: inputs, Streams: c.Sidecar.StreamSettings(), Lanes: laneRules(c), Upstreams: upstreams,
-		MQTT: mqttOptions(&c.Sidecar.Doors.MQTT).Settings, DeadLetters: deadLetterSettings(c), Downlinks: downlinkSettings(c),
-	}, nil
+	s.Streams, s.MQTT, s.Downlinks = c.Sidecar.StreamSettings(), mqttOptions(&c.Sidecar.Doors.MQTT).Settings, downlinkSettings(c)
+	s.Ingest, err = ingestSettings(c)
+	return s, err
 }
 
 func laneRules(c *configs.Config) []lanes.Rule {
-	rules := make([]lanes.Rule, len(c.Sidecar.Lanes))
-	for i, lane := range c.Sidecar.Lanes {
+	routes := c.Forwarding().Routes
+	rules := make([]lanes.Rule, len(routes))
+	for i, lane := range routes {
 		rules[i] = lanes.Rule(lane)
 	}
 	return rules
 }
 
 func deadLetterSettings(c *configs.Config) deadletters.Settings {
-	d := c.Sidecar.DeadLetters
+	d := c.Forwarding().DeadLetters
 	return deadletters.Settings{MaxBytes: int64(d.MaxBytes), MaxMessages: int(d.MaxMessages), NoticeTopic: d.ForwardTopic}
 }
 

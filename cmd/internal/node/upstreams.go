@@ -14,7 +14,7 @@ import (
 )
 
 func (n *Node) newUpstreams(c *configs.Config) (map[string]sidecar.Upstream, error) {
-	s := &c.Sidecar
+	s := c.Forwarding()
 	upstreams := map[string]sidecar.Upstream{}
 	for _, name := range slices.Sorted(maps.Keys(s.Upstreams)) {
 		sender, err := n.newSender(c, name)

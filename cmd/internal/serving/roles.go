@@ -19,7 +19,8 @@ import (
 // Broker is the content of the broker role's slot. It is zero between two roles of a replica.
 type Broker struct {
 	Engine Engine
-	Master *broker.Broker // Engine, or nil if that is a standby
+	Master *broker.Broker  // Engine, or nil if that is a standby
+	Router *sidecar.Router // nil for a standby, and beside a sidecar
 	Spool  *spool.Spool
 }
 

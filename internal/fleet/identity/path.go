@@ -48,6 +48,16 @@ func PathOf(properties []byte) Path {
 // Count returns how often the path has a hop.
 func (p Path) Count(h Hop) int { return bytes.Count(p, []byte(h)) }
 
+// Has reports whether the path names an edge.
+func (p Path) Has(edge string) bool {
+	for entry := range bytes.SplitSeq(p, []byte(",")) {
+		if string(entry) == edge {
+			return true
+		}
+	}
+	return false
+}
+
 // WasFetched reports whether a downlink has fetched the message.
 func (p Path) WasFetched() bool {
 	for entry := range bytes.SplitSeq(p, []byte(",")) {

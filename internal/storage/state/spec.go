@@ -113,6 +113,7 @@ var specs = []Spec{
 	{Name: "lanes/commands.json", Class: Replicated, Policy: Report, Effect: "the core may show wrong states for earlier commands", Fix: "Ask their consumers before you send one again"},
 	{Name: "lanes/overlay.json", Class: Replicated, Policy: Report, Effect: "the edge may lack the configuration from its core until it connects", Fix: "Check 'sluice config show'"},
 	{Name: "lanes/timestamps.json", Class: Replicated, Policy: Report, Effect: "messages from before a step of the clock may be sent with wrong times", Fix: "Check their times at the destination"},
+	{Name: "lanes/dismissed.json", Class: Replicated, Policy: Report, Effect: "losses that were dismissed may be reported again", Fix: "Dismiss them again"},
 	{Name: "lanes/link-*", Class: Replicated, Policy: Report, Effect: "the upstream's profile and used daily budget may have been reset", Fix: "Check 'sluice upstream list'"},
 	{Name: "lanes/*", Class: Replicated, Policy: Report, Effect: "messages may be forwarded again", Fix: duplicates},
 

@@ -218,6 +218,9 @@ func (set *CursorSet) DropPlaceholder(q *Queue) {
 
 // skipDeleted moves the cursors that retention has overtaken. That happens only where cursors do not retain messages.
 func (set *CursorSet) skipDeleted() {
+	if set.store.o.CursorsStay {
+		return
+	}
 	for _, c := range set.All() {
 		if at, to := c.Offset(), c.queue.StoredMin(); at < to {
 			set.reportLost(c.name, c.queue, at, to)

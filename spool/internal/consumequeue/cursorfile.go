@@ -213,7 +213,7 @@ func (set *CursorSet) restore(p positions.Position) (rewound bool) {
 		set.store.logger.Error("cursor beyond its queue set back", "cursor", p.Name, "topic", p.Topic, "queue", p.Queue, "from", at, "to", end)
 		at, rewound = end, true
 	}
-	if first := q.Min(); at < first {
+	if first := q.Min(); at < first && !set.store.o.CursorsStay {
 		set.reportLost(p.Name, q, at, first)
 		at = first
 	}

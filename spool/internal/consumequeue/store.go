@@ -44,6 +44,7 @@ type Options struct {
 	DelayLevels    message.DelayLevels
 	CursorInterval time.Duration
 	Seed           *seed.Trailer // if not nil, the queues are empty and get these bounds
+	CursorsStay    bool          // a cursor that retention overtakes keeps its offset
 }
 
 // A Store is the consume queues of one log. Its methods may be called concurrently.

@@ -1,6 +1,8 @@
 package retention
 
 import (
+	"math"
+	"sort"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
@@ -90,7 +92,20 @@ func (m *Manager) expired(within time.Duration) []*segment.Segment {
 			n = i + 1
 		}
 	}
+	if n > 0 && m.o.AgeSparesUnread {
+		unread := m.oldestUnread()
+		n = sort.Search(n, func(i int) bool { return segs[i].End() > unread })
+	}
 	return segs[:n]
+}
+
+// oldestUnread returns the log offset of the oldest stored message that a cursor has not durably passed.
+func (m *Manager) oldestUnread() int64 {
+	oldest := int64(math.MaxInt64)
+	for q, floor := range m.queues.Cursors().Floors() {
+		oldest = min(oldest, m.logOffsetOf(q, max(floor, q.StoredMin())))
+	}
+	return oldest
 }
 
 // lastStoreTime returns the store time in ms of a full segment's last record, or 0. The caller holds mu.
@@ -143,6 +158,8 @@ func (m *Manager) hideExpiredByTopic() {
 			m.updateNeeds()
 			floors = m.needs.cursors
 		})
+	} else if m.o.AgeSparesUnread {
+		floors = m.queues.Cursors().Floors()
 	}
 	g := m.group()
 	for _, q := range m.queues.All() {
@@ -151,7 +168,7 @@ func (m *Manager) hideExpiredByTopic() {
 			continue
 		}
 		floor, forwarded := floors[q]
-		e := m.expiry(g, g.TopicMaxAge(q.Topic(), age), forwarded)
+		e := m.expiry(g, g.TopicMaxAge(q.Topic(), age), forwarded && m.o.KeepUnread)
 		to, err := m.firstUnexpired(q, e)
 		if err != nil {
 			continue // the next pass tries again

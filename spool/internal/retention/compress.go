@@ -142,6 +142,9 @@ func (m *Manager) Outlook() Outlook { return *m.outlook.Load() }
 
 func (m *Manager) updateOutlook(compress bool) {
 	if !m.o.KeepUnread {
+		if m.o.AgeSparesUnread {
+			m.outlook.Store(&Outlook{Bytes: m.logCapacity()})
+		}
 		return
 	}
 	share := 1.0

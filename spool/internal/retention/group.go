@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
@@ -88,6 +89,19 @@ func (m *Manager) maxBytes() int64 {
 	g := m.group()
 	g.Waiting = g.Waiting && !m.follower() // a follower's limit deletes nothing, and its leader may never report one
 	return g.MaxBytes()
+}
+
+// logCapacity returns the size of the log from which a lack of space deletes its oldest segment, or 0 if that is unknown.
+func (m *Manager) logCapacity() int64 {
+	g := m.group()
+	capacity := min(g.Capacity(), cmp.Or(m.maxBytes(), deletion.Unlimited))
+	if g.Own.Disk > 0 {
+		capacity = min(capacity, max(g.Own.Capacity, 1))
+	}
+	if capacity == deletion.Unlimited {
+		return 0
+	}
+	return capacity
 }
 
 // groupHeadroom returns how much a leader's log may grow until it fills the disk of a replica.

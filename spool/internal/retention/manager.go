@@ -57,6 +57,8 @@ type Options struct {
 	AsyncFlush  bool
 	TopicMaxAge func(topic string) (age time.Duration, ok bool)
 	PeerLimits  func() (limits []deletion.Limits, waiting bool)
+	// AgeSparesUnread has no effect with KeepUnread, which includes it.
+	AgeSparesUnread bool
 	// TrimDerived, if not nil, frees the queue and index space of deleted messages. Each pass calls it.
 	TrimDerived func()
 }

@@ -1,0 +1,83 @@
+package lanes
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/streams"
+)
+
+// This file has what differs with Options.InBroker. A message leaves a broker as it leaves a sidecar that has
+// fetched it from there: it keeps its first edge, and its path names the broker.
+
+// compile returns the rules of some settings for this Set.
+func (s *Set) compile(to Settings) (rules, error) {
+	all, err := to.compile()
+	for _, r := range all {
+		r.brokerID = s.o.InBroker
+	}
+	return all, err
+}
+
+// staysInBroker reports whether a topic is one that a sidecar would forward and a broker does not. Traces describe
+// the broker's own clients, and light queues repeat the messages of other topics.
+func staysInBroker(topic string) bool {
+	return topic == message.TopicTrace || strings.HasPrefix(topic, message.LightQueuePrefix)
+}
+
+// hasReturned reports whether a broker's routes have forwarded a message before. Sending it again would never end.
+func hasReturned(properties []byte, brokerID string) bool {
+	return brokerID != "" && identity.PathOf(properties).Has(brokerID)
+}
+
+// stampRelayed gives m its origin and its path. It appends the new properties to room, and returns that.
+func stampRelayed(room []byte, m *message.Message, brokerID string) []byte {
+	start := len(room)
+	room = message.AppendPropertiesIf(room, m.Properties, func(name []byte) bool { return string(name) != identity.PropertyVia })
+	room = origin.Keep(room, m.Properties)
+	room = message.AppendProperty(room, identity.PropertyVia, identity.PathOf(m.Properties).Fetched(brokerID))
+	m.Properties = slices.Clip(room[start:])
+	return room
+}
+
+// causeOfHole returns why the messages just before an offset are missing from the queue.
+func (f *forwarder) causeOfHole(before int64) streams.Cause {
+	if f.lane.set.o.InBroker != "" && before <= f.queue.Min() {
+		return streams.StoreFull
+	}
+	return streams.Damaged
+}
+
+// overtaken reports whether a broker's retention has deleted messages that the forwarder has not settled.
+func (f *forwarder) overtaken() bool {
+	c := cursorOf(f.queue, f.lane.upstream)
+	return f.lane.set.o.InBroker != "" && c != nil && c.Offset() < f.queue.Min()
+}
+
+// skipDeletedLocked records the messages that retention has deleted, once no batch can still deliver them. The cursor
+// moves only after the record is durable, so after a power cut it shows the loss again.
+func (f *forwarder) skipDeletedLocked(ctx context.Context) error {
+	if !f.overtaken() || !f.idleLocked() {
+		return nil
+	}
+	from, to := f.cursor.Offset(), f.queue.Min()
+	f.log().Error("messages were deleted for lack of space before they were forwarded", "from", from, "to", to)
+	f.owed = &unrecorded{streams.Gap{From: from, To: to, Count: to - from, Cause: streams.StoreFull}, mainTrack, to}
+	return f.recordLossLocked(ctx)
+}
+
+// RecordDeletions has the routes of a broker record the messages that its retention has deleted before they were
+// sent. It does not wait for that. Without it, a route that waits for its upstream records them only afterwards.
+func (s *Set) RecordDeletions() {
+	for _, forwarders := range s.activeLanes() {
+		for _, f := range forwarders {
+			if f.overtaken() {
+				f.wake()
+			}
+		}
+	}
+}
