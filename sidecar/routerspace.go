@@ -21,7 +21,7 @@ var (
 	backlogAtRisk = health.Kind{Code: "backlog-at-risk", Severity: health.Degraded,
 		Fix: "Get the upstream to accept the backlog, or give the broker more space. A full broker deletes its oldest messages, sent or not."}
 	backlogDeleted = health.Kind{Code: "backlog-deleted", Severity: health.Degraded, Leftover: true,
-		Fix: "'sluice gaps' lists them. Send them again from their edges with 'sluice upstream replay' if they are needed; then run 'sluice status dismiss routes'."}
+		Fix: "'sluice gaps' lists them. Send them again if they are needed, and give the broker more space; then run 'sluice status dismiss routes'."}
 )
 
 const (

@@ -5,6 +5,8 @@ package guides
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -46,6 +48,9 @@ func TestGuides(t *testing.T) {
 			t.Parallel()
 			s := startShell(t)
 			s.mustRun(fmt.Sprintf(readerSetup, filepath.Dir(natsServer), examples))
+			if slices.ContainsFunc(steps, func(s step) bool { return strings.Contains(s.commands, "sudo -u postgres") }) {
+				s.mustRun(postgresSetup)
+			}
 			s.follow(steps)
 		})
 	}

@@ -87,6 +87,9 @@ func (c *consumer) record(queue ledger.Queue, m *client.Message) {
 		c.site.fatalf("%+v has the damaged body %q", r, m.Body)
 	}
 	c.site.must(c.site.ledger.Store(r))
+	if c.site.kind == core && queue.Topic == readings {
+		c.site.database.noteAtCore(r.ID)
+	}
 }
 
 func (c *consumer) position() ledger.Offsets {

@@ -25,6 +25,7 @@ var faults = []fault{
 	{"power cut", restartable, 2, cutPower},
 	{"site power cut", replicated, 1, cutSitePower},
 	{"dead host", core, 1, loseHost},
+	{"database crash", core, 1, crashDatabase},
 	{"long absence", single | pair, 1, outlastRetention},
 
 	{"uplink cut", anyEdge, 1, spoilUplink(netns.Quality{Loss: 1})},

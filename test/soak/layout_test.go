@@ -37,7 +37,11 @@ access:
   admin: {user: admin, password_file: "{dir}/admin.secret"}
   peer_secret_file: "{dir}/peer.key"
 reload: {watch: false, window: {reloaded}}
-broker: {max_message: 16KiB, store: {segment: 256KiB, max_bytes: 3MiB}}
+broker:
+  max_message: 16KiB
+  store: {segment: 256KiB, max_bytes: 3MiB}
+  upstreams: {db: {url: "postgres://postgres@{database}/postgres", table: readings, timeout: {reloaded}}}
+  routes: [{topics: [readings], upstream: db}]
 `
 	sidecarConfig = `reload: {watch: false}
 sidecar:
@@ -72,6 +76,7 @@ func (h *host) configure() {
 		"{dir}", h.dir,
 		"{data}", h.data(),
 		"{ip}", h.IP(),
+		"{database}", at.database.host.Addr(postgresPort),
 		"{site}", at.name,
 		"{token}", at.tokenFile(),
 		"{members}", members(at.stores),

@@ -89,7 +89,7 @@ func outlastRetention(st step) {
 	start(st.hosts...)
 }
 
-// sendBulk fills a twentieth of the core's store, at a pace that its consumer and the running edges can follow.
+// sendBulk fills a twentieth of the core's store, at a pace that its consumer, its route and the running edges can follow.
 func (at *site) sendBulk() {
 	at.filling.Lock()
 	defer at.filling.Unlock()
@@ -101,4 +101,5 @@ func (at *site) sendBulk() {
 	}
 	at.sleep(pollInterval)
 	at.await("the core's consumer", at.consumer.catchUp)
+	at.must(at.inDatabase(time.Now()))
 }

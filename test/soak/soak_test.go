@@ -15,15 +15,16 @@ import (
 // A soak is the layout under test, and what is known about it.
 type soak struct {
 	*run
-	network *netns.Network
-	core    *site
-	edges   []*site
-	ledger  ledger.Ledger
-	claims  claims
-	settled time.Time      // the end of the last round's checks
-	fetched ledger.Offsets // of the core; no edge needs a command before them
-	peaks   map[string]int // by the name of a resource
-	nights  atomic.Int64   // their total length in ns
+	network  *netns.Network
+	core     *site
+	edges    []*site
+	ledger   ledger.Ledger
+	database *database
+	claims   claims
+	settled  time.Time      // the end of the last round's checks
+	fetched  ledger.Offsets // of the core; no edge needs a command before them
+	peaks    map[string]int // by the name of a resource
+	nights   atomic.Int64   // their total length in ns
 	// backups is held for reading while the backup of an edge is in use. Two rotations would outdate its key.
 	backups sync.RWMutex
 }
@@ -44,6 +45,7 @@ var checks = []struct {
 }{
 	{"new messages in both directions", (*soak).flowing},
 	{"every message, or a report of the gap at both ends", (*soak).delivered},
+	{"the core's readings in the database", (*soak).inDatabase},
 	{"a status without problems", (*soak).healthy},
 	{"true states of commands", (*soak).statesTrue},
 	{"resources within their limits", (*soak).bounded},
@@ -56,6 +58,7 @@ func TestSoak(t *testing.T) {
 	s := &soak{run: newRun(t), peaks: map[string]int{}, claims: claims{heard: map[claim]time.Time{}}}
 	s.layOut()
 	defer s.finish()
+	s.startDatabase()
 	s.startCore()
 	s.startEdges()
 	s.background.Go(s.watch)
@@ -75,6 +78,7 @@ func TestSoak(t *testing.T) {
 
 	stopTraffic()
 	s.await("the last messages", func() error { return s.delivered(time.Now().Add(maxDelay)) })
+	s.must(s.inDatabase(time.Now()))
 	s.await("a list of edges without problems", s.fleetHealthy)
 	for _, f := range flows {
 		if s.ledger.Acknowledged()[f.name] == 0 {

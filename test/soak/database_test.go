@@ -1,0 +1,121 @@
+//go:build soak
+
+package soak
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sluicemq/sluice/test/harness/netns"
+	"github.com/sluicemq/sluice/test/harness/postgres"
+	"github.com/sluicemq/sluice/test/soak/ledger"
+)
+
+const postgresPort = 5432
+
+// A database is the destination of the core's route. It must get each reading that the core stores exactly once.
+type database struct {
+	host *netns.Host // stands for the server in the soak's network
+
+	running sync.Mutex // held while the server is down, and for each query
+	server  *postgres.Server
+
+	mu     sync.Mutex
+	atCore map[ledger.ID]int // the copies that the core's consumer has read
+}
+
+func (s *soak) startDatabase() {
+	d := &database{host: s.network.AddHost(), server: postgres.Start(s.t), atCore: map[ledger.ID]int{}}
+	s.database = d
+	listener, err := d.host.Listen(d.host.Addr(postgresPort))
+	s.must(err)
+	s.t.Cleanup(func() { _ = listener.Close() })
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go d.pass(conn)
+		}
+	}()
+}
+
+// pass connects a client to the server, until either closes its connection.
+func (d *database) pass(client net.Conn) {
+	defer func() { _ = client.Close() }()
+	server, err := net.Dial("tcp", d.server.Address)
+	if err != nil {
+		return
+	}
+	go func() {
+		_, _ = io.Copy(server, client)
+		_ = server.Close()
+	}()
+	_, _ = io.Copy(client, server)
+}
+
+func (d *database) noteAtCore(id ledger.ID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.atCore[id]++
+}
+
+func (d *database) readAtCore() map[ledger.ID]int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return maps.Clone(d.atCore)
+}
+
+// rows counts the rows of each message.
+func (d *database) rows() (map[ledger.ID]int, error) {
+	d.running.Lock()
+	defer d.running.Unlock()
+	firstWords, err := d.server.TrySQL(`SELECT split_part(coalesce(body::text, convert_from(raw_body, 'UTF8')), ' ', 1) FROM readings`)
+	counts := map[ledger.ID]int{}
+	for _, word := range firstWords {
+		id, parseErr := strconv.Atoi(strings.TrimSpace(word))
+		err = errors.Join(err, parseErr)
+		counts[ledger.ID(id)]++
+	}
+	return counts, err
+}
+
+// inDatabase checks that the database has all that the core's consumer has read so far, and nothing more than the core.
+func (s *soak) inDatabase(time.Time) error {
+	before := s.database.readAtCore()
+	return s.poll(timeout, func() error {
+		rows, err := s.database.rows()
+		if err := errors.Join(err, s.core.consumer.catchUp()); err != nil {
+			return err
+		}
+		after := s.database.readAtCore()
+		for id, n := range rows {
+			if n > after[id] {
+				return fmt.Errorf("the database has %d rows of message %d, which the core has stored %d times", n, id, after[id])
+			}
+		}
+		for id, n := range before {
+			if rows[id] < n {
+				return fmt.Errorf("the database lacks message %d", id)
+			}
+		}
+		return nil
+	})
+}
+
+func crashDatabase(st step) {
+	d := st.database
+	d.running.Lock()
+	defer d.running.Unlock()
+	d.server.Crash()
+	st.sleep(st.hold)
+	d.server.Start()
+}
