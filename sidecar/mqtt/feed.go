@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -21,7 +22,7 @@ import (
 type Feed struct {
 	Topic string
 	// Publish is the MQTT topic, in which {key}, {tag} and {ordering_key} stand for those of the
-	// message, and {reply} for the return address of a request.
+	// message, {origin} for the edge that has forwarded it, and {reply} for the return address of a request.
 	// A message may name its own in MQTT_TOPIC, if the routes lead that to Topic.
 	Publish string
 }
@@ -33,13 +34,14 @@ var placeholders = [...][2]string{
 // Check tells what is wrong with a feed.
 func (f Feed) Check() error {
 	if !validName(f.Publish) || strings.ContainsAny(f.nameFor(nil), "{}") {
-		return fmt.Errorf("%q: want an MQTT topic without + and #, which may have {key}, {tag}, {ordering_key} and {reply}", f.Publish)
+		return fmt.Errorf("%q: want an MQTT topic without + and #, which may have {key}, {tag}, {ordering_key}, {origin} and {reply}", f.Publish)
 	}
 	return message.ValidateTopic(f.Topic)
 }
 
 func (f Feed) nameFor(props []byte) string {
 	name := strings.ReplaceAll(f.Publish, "{reply}", replyto.TokenOf(props))
+	name = strings.ReplaceAll(name, "{origin}", string(origin.Of(props)))
 	for _, p := range placeholders {
 		value, _ := message.Property(props, p[1])
 		if name = strings.ReplaceAll(name, p[0], string(value)); len(name) > mostName {

@@ -57,6 +57,20 @@ func (pk packet) wantOnlyAllowedProperties(t *testing.T) {
 	}
 }
 
+func TestFeedNamesTheOrigin(t *testing.T) {
+	f := Feed{Topic: "readings", Publish: "shops/{origin}/readings"}
+	if err := f.Check(); err != nil {
+		t.Fatal(err)
+	}
+	forwarded := message.AppendProperty(nil, "SLUICE_EDGE", "shop-1")
+	relayed := message.AppendProperty(message.AppendProperty(nil, "SLUICE_EDGE", "site"), "SLUICE_ORIGIN", "till-2")
+	for want, properties := range map[string][]byte{"shops/shop-1/readings": forwarded, "shops/till-2/readings": relayed, "shops//readings": nil} {
+		if got := f.nameFor(properties); got != want {
+			t.Errorf("the MQTT topic is %q, want %q", got, want)
+		}
+	}
+}
+
 func TestFeedOmitsDisallowedPropertiesAndCountsDisallowedTopics(t *testing.T) {
 	bubble(t, func(t *testing.T, s *site) {
 		l, f := s.connect(5, "l"), Feed{Topic: "commands", Publish: "to/{key}"}
