@@ -371,13 +371,13 @@ func (b *Broker) Totals() Totals { return b.counters.Totals() }
 // On success each message has the level in its result. After an error with code 13, 16, 17 or 29
 // none is stored. Any other error leaves the outcome unknown; retry with the same unique keys.
 func (b *Broker) Put(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message) ([]PutResult, error) {
-	return b.produce.put(ctx, &putRequest{topic, from, messages, nil, newMessage})
+	return b.produce.put(ctx, &putRequest{topic: topic, from: from, messages: messages, kind: newMessage})
 }
 
 // PutMarked is Put for messages that have a mark each, which may be zero. Repeats get their first result.
 // The error is landing.ErrConflict if a mark was used for another request.
 func (b *Broker) PutMarked(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message, marks []landing.Mark) ([]PutResult, error) {
-	return b.produce.put(ctx, &putRequest{topic, from, messages, marks, newMessage})
+	return b.produce.put(ctx, &putRequest{topic: topic, from: from, messages: messages, marks: marks, kind: newMessage})
 }
 
 // OpenCursor returns the durable position of a landing.Position cursor, and the ticket for its next marks.
@@ -392,5 +392,5 @@ func (b *Broker) OpenCursor(ctx context.Context, id landing.ID) (protocol.OpenLa
 
 // PutReserved is Put for what must be stored so that a full store can be emptied.
 func (b *Broker) PutReserved(ctx context.Context, topic string, from netip.AddrPort, messages []message.Message) ([]PutResult, error) {
-	return b.produce.put(ctx, &putRequest{topic, from, messages, nil, reservedMessage})
+	return b.produce.put(ctx, &putRequest{topic: topic, from: from, messages: messages, kind: reservedMessage})
 }

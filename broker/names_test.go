@@ -47,6 +47,9 @@ var (
 		"land": look(protocol.LandMessages, func(name string) protocol.Header {
 			return &protocol.LandMessagesRequest{OpenLandingRequest: landingTo(name)}
 		}),
+		"put": {protocol.PutMessages, func(p *peer, name string) *protocol.Command {
+			return p.call(protocol.PutMessages, &protocol.PutMessagesRequest{Topic: name}, putRecords(p.t, 0))
+		}},
 		"tally": look(protocol.TallyLanded, func(name string) protocol.Header {
 			return &protocol.TallyLandedRequest{OpenLandingRequest: landingTo(name)}
 		}),
@@ -80,6 +83,7 @@ var (
 		}},
 		"pull":      pullEntry(protocol.PullMessage),
 		"lite pull": pullEntry(protocol.LitePullMessage),
+		"read":      pullEntry(protocol.ReadMessages),
 		"commit":    {protocol.UpdateConsumerOffset, func(p *peer, name string) *protocol.Command { return p.commit(name, "good", 0, 1) }},
 		"committed": {protocol.QueryConsumerOffset, func(p *peer, name string) *protocol.Command {
 			return p.call(protocol.QueryConsumerOffset, &protocol.QueryConsumerOffsetRequest{ConsumerGroup: "good", Topic: name}, nil)

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -37,6 +38,8 @@ type PutResult struct {
 	// Repeated says that the message was stored before, and that this is the first result. If retention
 	// has deleted the record, the queue and the offsets are -1, and UniqueKey is only what the message had.
 	Repeated bool
+	// Broker names the broker group that has the queue, in the response to protocol.PutMessages.
+	Broker string
 }
 
 // A putRequest has the arguments of Broker.Put and its variants.
@@ -46,6 +49,9 @@ type putRequest struct {
 	messages []message.Message
 	marks    []landing.Mark // nil, or one for each message
 	kind     messageKind
+	// conn and req identify a remote sender; see stageOptions.
+	conn *remoting.Conn
+	req  *protocol.Command
 }
 
 // put implements Broker.Put, Broker.PutMarked and, for kind reservedMessage, Broker.PutReserved.
@@ -116,7 +122,7 @@ func (s *staging) stagePut(r *putRequest, results []PutResult) error {
 			}
 		}
 		m.Topic, m.QueueID, m.BornHost = topic.Name, queueID, r.from
-		o, repeats := stageOptions{kind: r.kind}, s.repeats.len()
+		o, repeats := stageOptions{kind: r.kind, conn: r.conn, req: r.req}, s.repeats.len()
 		if r.marks != nil {
 			o.marks[0] = r.marks[i]
 		}

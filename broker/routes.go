@@ -146,7 +146,9 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 	if p.delays != nil {                // 45, 60, 61, 370
 		maps.Copy(table, p.delays.routes())
 	}
-	if p.lander != nil { // 7301 to 7306, 7309 to 7320
+	if p.lander != nil { // 7301 to 7306, 7309 to 7322
+		table[protocol.PutMessages] = remoting.Route{Handler: handler.WithHeader(p.lander.servePut)}
+		table[protocol.ReadMessages] = remoting.Route{Stream: pull}
 		table[protocol.ListCommands] = remoting.Route{Handler: p.commands.Serve, Limit: maxEdgeCalls}
 		announced.edges = p.lander.edges
 		maps.Copy(table, p.lander.routes())

@@ -204,7 +204,7 @@ func slaveRejection(request protocol.RequestCode) *protocol.Command {
 	code := protocol.SystemError
 	switch request {
 	case protocol.SendMessage, protocol.SendMessageV2, protocol.SendBatchMessage, protocol.SendReplyMessage, protocol.SendReplyMessageV2,
-		protocol.OpenLanding, protocol.LandMessages, protocol.TallyLanded, protocol.ReportEdge:
+		protocol.OpenLanding, protocol.LandMessages, protocol.TallyLanded, protocol.ReportEdge, protocol.PutMessages:
 		code = protocol.ServiceNotAvailable
 	case protocol.EndTransaction, protocol.RecallMessage:
 		code = protocol.SlaveNotAvailable

@@ -177,6 +177,8 @@ const (
 	ListRollouts                         RequestCode = 7318
 	StartRollout                         RequestCode = 7319
 	ListCommands                         RequestCode = 7320
+	PutMessages                          RequestCode = 7321
+	ReadMessages                         RequestCode = 7322
 	PopMessage                           RequestCode = 200050
 	AckMessage                           RequestCode = 200051
 	PeekMessage                          RequestCode = 200052
@@ -353,6 +355,8 @@ var requestNames = map[RequestCode]string{
 	ListRollouts:                         "SLUICE_LIST_ROLLOUTS",
 	StartRollout:                         "SLUICE_START_ROLLOUT",
 	ListCommands:                         "SLUICE_LIST_COMMANDS",
+	PutMessages:                          "SLUICE_PUT_MESSAGES",
+	ReadMessages:                         "SLUICE_READ_MESSAGES",
 	PopMessage:                           "POP_MESSAGE",
 	AckMessage:                           "ACK_MESSAGE",
 	PeekMessage:                          "PEEK_MESSAGE",

@@ -3,7 +3,9 @@ package access
 import (
 	"context"
 	"encoding/json"
+	"net"
 	"net/netip"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
@@ -80,6 +82,18 @@ func DeclareClient(client netip.AddrPort, signer *signature.Signer) []byte {
 	req.Flag, req.Opaque = protocol.FlagOneWay, declarationOpaque
 	signer.Sign(req)
 	return req.AppendTo(nil)
+}
+
+// Declared writes DeclareClient to a new connection within the deadline of ctx, and returns the connection. On failure it closes it.
+func Declared(ctx context.Context, conn net.Conn, client netip.AddrPort, signer *signature.Signer) (net.Conn, error) {
+	deadline, _ := ctx.Deadline()
+	_ = conn.SetWriteDeadline(deadline) // the write reports a closed connection
+	if _, err := conn.Write(DeclareClient(client, signer)); err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	_ = conn.SetWriteDeadline(time.Time{})
+	return conn, nil
 }
 
 // DeclareEdge returns the unsigned request with which a gateway declares an enrolled edge as its client. If a

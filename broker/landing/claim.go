@@ -76,6 +76,15 @@ func (c *Claims) Repeated(m Mark) (bool, error) {
 	return true, nil
 }
 
+// HasKey reports whether a Key cursor is in the window, or a request with it is being appended.
+func (t *Table) HasKey(cursor ID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, known := t.window(Key).get(cursor)
+	_, inFlight := t.holders[cursor]
+	return known || inFlight
+}
+
 func (c *Claims) claim(m Mark) (*claim, error) {
 	if h := c.recent(m.Cursor); h != nil {
 		return h, nil

@@ -101,6 +101,7 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.SendReplyMessageV2: from(Clients, topic("b", Pub)),
 	protocol.EndTransaction:     from(Clients, maybe(topic("topic", Pub))),
 	protocol.RecallMessage:      from(Clients, topic("topic", Pub)),
+	protocol.PutMessages:        from(Clients, topic("topic", Pub)),
 	protocol.OpenLanding:        from(Clients, topic("topic", Pub)),
 	protocol.LandMessages:       from(Clients, topic("topic", Pub)),
 	protocol.TallyLanded:        from(Clients, topic("topic", Pub)),
@@ -110,6 +111,7 @@ var table = map[protocol.RequestCode]*Rights{
 	// Receiving.
 	protocol.PullMessage:                from(Clients, group("consumerGroup", Sub), topic("topic", Sub)),
 	protocol.LitePullMessage:            from(Clients, group("consumerGroup", Sub), topic("topic", Sub)),
+	protocol.ReadMessages:               from(Clients, maybe(group("consumerGroup", Sub)), topic("topic", Sub)),
 	protocol.PopMessage:                 from(Clients, group("consumerGroup", Sub), topic("topic", Sub)),
 	protocol.PeekMessage:                from(Clients, group("consumerGroup", Sub), topic("topic", Sub)),
 	protocol.AckMessage:                 from(Clients, group("consumerGroup", Sub), topic("topic", Sub)),

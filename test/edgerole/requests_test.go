@@ -96,7 +96,7 @@ var otherRequests = []protocol.RequestCode{
 	protocol.RevokeEdge, protocol.ListOutdatedEdges, protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthGetUser, protocol.AuthListUser, protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
 	protocol.AuthGetACL, protocol.AuthListACL, protocol.UpdateEdges,
-	protocol.InspectEdge, protocol.ManageEdge, protocol.ListRollouts, protocol.StartRollout, protocol.ListCommands,
+	protocol.InspectEdge, protocol.ManageEdge, protocol.ListRollouts, protocol.StartRollout, protocol.ListCommands, protocol.PutMessages, protocol.ReadMessages,
 }
 
 // request returns a request that has the names in all fields that any code has for them. It claims to be the admin's.

@@ -31,7 +31,7 @@ const maxPullBytes = 256 << 10
 // maxPullHeaderBytes bounds the bytes of a pull response apart from its records.
 const maxPullHeaderBytes = 512
 
-// A Puller serves pulls (11) and lite pulls (361), and turns those that find nothing into long polls.
+// A Puller serves pulls (11), lite pulls (361) and reads (7322), and turns those that find nothing into long polls.
 type Puller struct {
 	access       *access.Control
 	topics       *topics.Table
@@ -91,6 +91,7 @@ type pull struct {
 	coding      protocol.Coding
 	opaque      int32
 	nextBroker  int64 // id of the broker to read from next
+	measureOnly bool  // see protocol.FieldMeasure
 
 	subscription *missed.Subscription
 	epoch        protocol.Opt[queueepoch.Epoch] // the request's, until it becomes the response's
@@ -188,6 +189,7 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 		return p, err
 	}
 	p.offset = h.QueueOffset
+	groupless := s.adaptRead(req, &p)
 	if !s.live.Readable() {
 		return p, protocol.Errorf(protocol.NoPermission, "the broker pulling message is forbidden (brokerPermission)")
 	}
@@ -225,21 +227,26 @@ func (s *pullStream) check(req *protocol.Command) (pull, error) {
 	}
 	p.group = group
 	p.queues, p.permit = topic.ReadQueueNums, s.access.Permit(s.polls.conn, req, group.Name)
+	if groupless { // the user has proved no right on that group
+		p.permit = s.access.Permit(s.polls.conn, req, "")
+	}
 	p.limit = spool.Limit{Messages: min(max(int(h.MaxMsgNums), 1), int(s.live.MaxPullMessages.Load())), Bytes: maxPullBytes}
 	if h.SysFlag&protocol.PullSuspend != 0 {
 		p.wait = time.Duration(min(max(h.SuspendTimeoutMillis, 0), s.maxWait.Milliseconds())) * time.Millisecond
 	}
 	if local {
-		err = s.attach(&p, req, topic.Name)
+		err = s.attach(&p, req, topic.Name, groupless)
 	}
 	return p, err
 }
 
 // attach gives a checked pull its queue, and stores the offset that it commits.
-func (s *pullStream) attach(p *pull, req *protocol.Command, topic string) (err error) {
+func (s *pullStream) attach(p *pull, req *protocol.Command, topic string, groupless bool) (err error) {
 	h := &s.header
 	p.queue, p.groupCounts = s.spool.Queue(topic, h.QueueID), s.groupStats(topic, p.group.Name)
-	p.subscription = s.recordSubscription(topic, p.group.Name)
+	if !groupless {
+		p.subscription = s.recordSubscription(topic, p.group.Name)
+	}
 	p.unconsumed = s.unconsumedOf(h, p.peer)
 	if p.logical == nil { // an epoch describes one physical queue
 		if p.epoch, err = queueepoch.Of(req); err != nil {
@@ -274,8 +281,11 @@ func (s *pullStream) groupStats(topic, group string) *stats.Group {
 
 // appendResult appends the response for the result of a read, and counts it.
 func (p *Puller) appendResult(dst []byte, q *pull, records *spool.Records, result spool.ReadResult) []byte {
-	q.groupCounts.SetPlace(q.queue.ID(), result.Next)
 	code := pullCode(result.Status, q.offset)
+	if code == protocol.Success && q.measureOnly {
+		return appendMeasure(dst, q, records, result)
+	}
+	q.groupCounts.SetPlace(q.queue.ID(), result.Next)
 	q.nextBroker = p.selector.nextBroker(q.group, records)
 	if result.Err != nil && code != protocol.Success {
 		e := protocol.AsError(result.Err)

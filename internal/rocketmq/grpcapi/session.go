@@ -147,12 +147,5 @@ func (n sessionNetwork) Dial(ctx context.Context, address string) (net.Conn, err
 	if err != nil || n.near {
 		return conn, err
 	}
-	deadline, _ := ctx.Deadline()
-	_ = conn.SetWriteDeadline(deadline) // the write reports a closed connection
-	if _, err := conn.Write(access.DeclareClient(n.from, n.o.Signer)); err != nil {
-		_ = conn.Close()
-		return nil, err
-	}
-	_ = conn.SetWriteDeadline(time.Time{})
-	return conn, nil
+	return access.Declared(ctx, conn, n.from, n.o.Signer)
 }
