@@ -89,7 +89,7 @@ MODELS := $(MODELS)|PowerCutWhile[A-Za-z]*|ADayOfTrafficLeavesNothingBehind|AnId
 
 # To be quick on a fresh machine, `make test` without PACKAGES also leaves the tests of `make long` out. These are of two kinds.
 # The packages whose tests run whole nodes or a NATS server, which take long to compile and to link:
-LONG_PACKAGES := ./cmd/sluice ./cmd/embedded ./cmd/internal/node ./cmd/internal/console ./cmd/internal/demo ./sluicetest \
+LONG_PACKAGES := ./cmd/sluice ./cmd/embedded ./cmd/internal/node ./cmd/internal/console ./cmd/internal/corehttp ./cmd/internal/demo ./sluicetest \
 	./sidecar ./sidecar/edge ./sidecar/downlink ./upstream/internal/jetstream ./internal/bench ./internal/rocketmq/grpcapi \
 	./test/bench ./test/damage ./test/edgerole ./test/forwarding ./test/relay ./test/reroute ./test/scale ./test/sdk
 QUICK_PACKAGES = $(filter-out $(LONG_PACKAGES),$(call directories,./...))

@@ -21,6 +21,8 @@ type Config struct {
 	Gateway Gateway `koanf:"gateway"`
 	// The port for RocketMQ 5's gRPC clients. See docs/grpc.md.
 	GRPC GRPC `koanf:"grpc"`
+	// The HTTP API of a core, for applications. See docs/reference/inputs.md#http-at-the-core.
+	HTTP HTTP `koanf:"http"`
 	// The name server role.
 	Namesrv Namesrv `koanf:"namesrv"`
 	// The broker role.

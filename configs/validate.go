@@ -62,6 +62,7 @@ func (c *Config) Validate() error {
 	k.admin()
 	k.gateway()
 	k.grpc()
+	k.http()
 	k.namesrv()
 	k.broker()
 	k.sidecar()

@@ -24,7 +24,7 @@ var rows = []struct {
 	packages []string
 }{
 	{"wiring", []string{"examples/...", "sluicetest", "cmd/embedded", "cmd/sluice", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "reload", "configs"}},
-	{"console", []string{"cmd/internal/console", "cmd/internal/rescue"}},
+	{"console", []string{"cmd/internal/console", "cmd/internal/corehttp", "cmd/internal/rescue"}},
 	{"roles", []string{"sidecar/...", "namesrv/...", "internal/observe/console/source", "cmd/internal/monitor", "cmd/internal/serving"}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "internal/rocketmq/missed", "internal/fleet", "internal/delivery/lanerule", "internal/delivery/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "cmd/internal/resources", "internal/bench", "settings", "internal/cluster/replica/...", "internal/cluster/election", "internal/cluster/controller/...", "internal/storage/mqttstate", "internal/rocketmq/query", "internal/net/httpguard", "internal/fleet/gateway", "internal/rocketmq/grpcapi/...", "internal/observe/brokerstats", "internal/observe/storestatus"}},

@@ -16,6 +16,7 @@ type (
 const (
 	Admin           = node.Admin
 	Broker          = node.Broker
+	BrokerHTTP      = node.BrokerHTTP
 	BrokerGRPC      = node.BrokerGRPC
 	ControllerPeer  = node.ControllerPeer
 	Gateway         = node.Gateway

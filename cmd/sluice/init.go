@@ -29,6 +29,7 @@ Otherwise, as behind NAT, they stay on loopback unless --applications names an a
 
 For a replicated core, list all hosts with --members and their gateways with --address, and copy the files to each.`,
 		Example: `  sluice init --address core.example.com:9443 -c /etc/sluice/core.yaml
+  sluice init --address core.example.com:9443 --http 0.0.0.0:9890 --console 127.0.0.1:9880
   sluice init --address a.example.com:9443,b.example.com:9443 --members a=10.0.0.21,b=10.0.0.22,c=10.0.0.23`,
 		Args: cobra.NoArgs,
 	}
@@ -36,13 +37,16 @@ For a replicated core, list all hosts with --members and their gateways with --a
 	addresses := cmd.Flags().StringSlice("address", nil, "`HOST:PORT` at which edges reach a gateway (repeatable); the gateway listens on the first one's port")
 	members := cmd.Flags().StringSlice("members", nil, "the `NAME=HOST` of each host of a replicated core, as in cluster.members")
 	applications := cmd.Flags().String("applications", "", "`HOST` at which applications reach a core of one host; 127.0.0.1 keeps their ports closed")
+	var ports corePorts
+	cmd.Flags().StringVar(&ports.http, "http", "", "serve the HTTP API for applications at `HOST:PORT`, such as 0.0.0.0:9890; beyond loopback it uses TLS")
+	cmd.Flags().StringVar(&ports.console, "console", "", "serve the console and metrics at `HOST:PORT`, such as 127.0.0.1:9880")
 	cmd.MarkFlagsMutuallyExclusive("applications", "members")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := target()
 		if err != nil {
 			return err
 		}
-		files, err := coreFiles(cmd.Context(), c, *addresses, *members, *applications)
+		files, err := coreFiles(cmd.Context(), c, *addresses, *members, *applications, ports)
 		if err == nil {
 			err = c.create(files...)
 		}
@@ -64,8 +68,23 @@ For a replicated core, list all hosts with --members and their gateways with --a
 	return cmd
 }
 
+// corePorts are the addresses of a new core's optional listeners. An empty one stays closed.
+type corePorts struct{ http, console string }
+
+// sections returns their lines of the configuration. Those of a closed listener are comments.
+func (p corePorts) sections() string {
+	section := func(name, address, example string) string {
+		if address == "" {
+			return "# " + name + ": {listen: " + example + "}"
+		}
+		return name + ":\n  listen: " + yamlText(address)
+	}
+	return "# For applications that use HTTP:\n" + section("http", p.http, "127.0.0.1:9890") +
+		"\n\n# For metrics and the console:\n" + section("admin", p.console, "127.0.0.1:9880")
+}
+
 // coreFiles returns the files of a new core. The configuration comes last, so that it never lacks the others.
-func coreFiles(ctx context.Context, c setup, addresses, members []string, applications string) ([]newFile, error) {
+func coreFiles(ctx context.Context, c setup, addresses, members []string, applications string, ports corePorts) ([]newFile, error) {
 	listen, err := gatewayListen(addresses)
 	if err != nil {
 		return nil, err
@@ -88,14 +107,13 @@ gateway:
   advertise: %s
   authority: %s
 
-# For metrics and the console:
-# admin: {listen: 127.0.0.1:9880}
+%s
 
 access:
   authentication: true
   authorization: true
   admin: {user: admin, password_file: %s}
-`, yamlText(c.data), yamlText(listen), yamlText(strings.Join(addresses, ",")), add("authority.pem", authority.PEM()), add("admin.secret", secret()))
+`, yamlText(c.data), yamlText(listen), yamlText(strings.Join(addresses, ",")), add("authority.pem", authority.PEM()), ports.sections(), add("admin.secret", secret()))
 	if len(members) > 0 {
 		layout, peers = "cluster:\n  members:", "  peer_secret_file: "+add("peer.key", secret())+"\n"
 		for _, member := range members {

@@ -81,6 +81,9 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 	if err := d.limit(d.rules.Load(), &c, int64(len(messages)), t.bytes); err != nil {
 		return nil, err
 	}
+	if d.o.Store != nil {
+		return d.o.Store(ctx, c, topic, t.messages, t.marks)
+	}
 	d.chooseQueues(topic, t, messages, origins)
 	stored, err := d.store(ctx, topic, c.Addr, t)
 	if err == nil { // inputs that wait for free space try again and again

@@ -21,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/observe/health"
@@ -41,6 +42,9 @@ type Options struct {
 	Engine Engine
 	Spool  *spool.Spool    // the engine's
 	Access *access.Control // nil: only the doors' own settings decide
+	// Store, if not nil, selects the queues of checked messages and stores them on a client's behalf. marks is empty, or
+	// has one for each message. A Path with Store needs no Engine and no Spool, but its own methods then cannot read.
+	Store func(ctx context.Context, c Client, topic string, messages []message.Message, marks []landing.Mark) ([]Stored, error)
 	// Queues says among how many queues the keys of a topic are spread, and makes the topic if
 	// need be. Nil: one.
 	Queues func(topic string) int

@@ -14,10 +14,11 @@ import (
 
 // A Receipt is the answer for one message.
 type Receipt struct {
-	ID     string         `json:"id"`             // the message's unique key, the same upstream
-	Queue  int32          `json:"queue"`          // local queue
-	Offset int64          `json:"offset"`         // in that queue
-	Level  protocol.Level `json:"level,omitzero"` // that the message has reached
+	ID     string         `json:"id"`               // the message's unique key, the same upstream
+	Queue  int32          `json:"queue"`            // local queue
+	Offset int64          `json:"offset"`           // in that queue
+	Level  protocol.Level `json:"level,omitzero"`   // that the message has reached
+	Broker string         `json:"broker,omitempty"` // at a core, the broker group of the queue
 }
 
 // An outcome summarizes the stored messages of a request.
@@ -60,7 +61,7 @@ func acknowledge(w http.ResponseWriter, stored []ingest.Stored, batch bool) {
 	o.add(stored)
 	receipts := make([]Receipt, len(stored))
 	for i, s := range stored {
-		receipts[i] = Receipt{ID: s.UniqueKey, Queue: s.QueueID, Offset: s.QueueOffset}
+		receipts[i] = Receipt{ID: s.UniqueKey, Queue: s.QueueID, Offset: s.QueueOffset, Broker: s.Broker}
 	}
 	if batch {
 		o.respond(w, map[string]any{"level": o.Level, "messages": receipts})

@@ -1,4 +1,4 @@
-// Package web is a sidecar's HTTP door:
+// Package web is a sidecar's HTTP door, and with Options.Core the HTTP API of a core:
 //
 //	POST /v1/topics/{topic}/messages                  one message, an NDJSON batch, or records to split
 //	OPTIONS on that path                              the cursor of a sidecar that forwards; see package httpforward
@@ -49,7 +49,11 @@ const (
 
 // Options configure a Door. Zero values take the defaults.
 type Options struct {
-	Path      *ingest.Path
+	Path *ingest.Path
+	// Core, if not nil, makes the door a core's. It reads from Core instead of Path, serves neither the relay nor
+	// replies nor sidecars that forward, and accepts passwords from other hosts only over TLS.
+	Core Topics
+
 	Listeners []net.Listener // Run closes them
 	TLS       *tls.Config    // of those that are TCP; nil: plain HTTP
 
@@ -86,6 +90,7 @@ type Options struct {
 type Door struct {
 	o         Options
 	ingest    *ingest.Door
+	topics    Topics
 	conns     httpguard.Conns
 	followers atomic.Int64
 	foreign   atomic.Int64 // connections of other protocols
@@ -108,11 +113,15 @@ func New(o Options) *Door {
 	d.ingest.Show(d.figures)
 	d.conns.Limit, d.conns.Clients = fdlimit.Share(httpguard.MaxConnections), true
 	d.mux.Handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postWith(formatOf)))
-	d.mountRelay()
-	d.mux.Handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
 	d.mux.Handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))
 	d.mux.Handle("POST /v1/topics/{topic}/groups/{group}/position", d.aboutTopic(d.postPosition))
-	d.mux.Handle("POST /v1/topics/{topic}/replies/{token}", d.aboutTopic(d.postReply))
+	hint := rightFormAtCore
+	if d.topics = o.Core; o.Core == nil {
+		d.topics, hint = localTopics{o.Path}, rightForm
+		d.mountRelay()
+		d.mux.Handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
+		d.mux.Handle("POST /v1/topics/{topic}/replies/{token}", d.aboutTopic(d.postReply))
+	}
 	mount := func(pattern string, guard func(http.Handler) http.HandlerFunc, h http.Handler) {
 		if h != nil {
 			d.mux.Handle(pattern, guard(h))
@@ -126,7 +135,7 @@ func New(o Options) *Door {
 	if o.Console != nil {
 		d.mux.Handle("/console/", o.Console)
 	}
-	httpguard.RejectUnknown(&d.mux, rightForm)
+	httpguard.RejectUnknown(&d.mux, hint)
 	return d
 }
 
@@ -175,6 +184,10 @@ func (d *Door) figures() ingest.Figures {
 
 func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 	d.partAtStop(w)
+	if d.o.Core != nil {
+		d.serveAtCore(w, r)
+		return
+	}
 	r = d.withRelayTopic(r)
 	if d.serveProbe(w, r) {
 		return
@@ -197,9 +210,13 @@ func (d *Door) partAtStop(w http.ResponseWriter) {
 func (d *Door) Run(ctx context.Context) error {
 	requests, interrupt := context.WithCancel(context.WithoutCancel(ctx))
 	defer interrupt()
+	hostsKey := "sidecar.inputs.http.allowed_hosts"
+	if d.o.Core != nil {
+		hostsKey = "http.allowed_hosts"
+	}
 	server := httpguard.NewServer(requests, httpguard.Options{
 		Handler: http.HandlerFunc(d.serve), Conns: &d.conns, TLS: d.o.TLS, Timeout: patience, OnDenied: d.ingest.CountDenial, Logger: d.o.Logger,
-		OnForeign: d.countForeign, Hosts: httpguard.Hosts{Allowed: d.o.AllowedHosts, Key: "sidecar.inputs.http.allowed_hosts"},
+		OnForeign: d.countForeign, Hosts: httpguard.Hosts{Allowed: d.o.AllowedHosts, Key: hostsKey},
 	})
 	group, ctx := errgroup.WithContext(ctx)
 	d.open = ctx

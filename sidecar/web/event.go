@@ -5,6 +5,7 @@ import (
 	"io"
 	"unicode/utf8"
 
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -12,6 +13,8 @@ import (
 // An Event is a message as the data of a server-sent event. The names are those of a posted line.
 type Event struct {
 	ID          string            `json:"id"`
+	Origin      string            `json:"origin,omitempty"` // the edge at which a forwarded message entered
+	Broker      string            `json:"broker,omitempty"` // at a core, the broker group of the queue
 	Queue       int32             `json:"queue"`
 	Offset      int64             `json:"offset"`
 	Stored      int64             `json:"stored"` // ms since 1970
@@ -28,7 +31,7 @@ type Event struct {
 
 // eventOf returns the event of m without its body.
 func eventOf(m *message.Message) *Event {
-	e := &Event{Queue: m.QueueID, Offset: m.QueueOffset, Stored: m.StoreTimestamp, Properties: map[string]string{}}
+	e := &Event{Origin: string(origin.Of(m.Properties)), Queue: m.QueueID, Offset: m.QueueOffset, Stored: m.StoreTimestamp, Properties: map[string]string{}}
 	message.EachProperty(m.Properties, func(name, value []byte) bool {
 		switch string(name) {
 		case message.PropertyUniqueKey:

@@ -36,7 +36,8 @@ type feed struct {
 	client       ingest.Client
 	topic, group string
 	autoCommit   bool
-	at           ingest.Position
+	reader       Reader
+	broker       string // of the message that is being delivered
 
 	memory     membudget.Lease     // for the batch that is being delivered
 	watchdog   *membudget.Watchdog // of memory
@@ -57,9 +58,10 @@ func (d *Door) getEvents(w http.ResponseWriter, r *http.Request, c ingest.Client
 	if d.followers.Add(1) > maxFollowers {
 		return protocol.Errorf(protocol.SystemBusy, "%d consumers read events already; try again later", maxFollowers)
 	}
-	if err := f.start(from); err != nil {
+	if f.reader, err = d.topics.Open(r.Context(), c, topic, f.group, from); err != nil {
 		return err
 	}
+	defer f.reader.Close()
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Connection", "close")
@@ -103,26 +105,12 @@ func (f *feed) readQuery(r *http.Request) (from string, err error) {
 	return cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("from")), nil
 }
 
-func (f *feed) start(from string) (err error) {
-	if f.group == "" && (from == "" || from == "last") {
-		f.at, err = f.o.Path.End(f.topic)
-		return err
-	}
-	if from != "" && from != "first" {
-		if f.at, err = f.o.Path.ParsePosition(from); err != nil {
-			return err
-		}
-	}
-	f.at, err = f.o.Path.Resume(f.topic, f.group, f.at)
-	return err
-}
-
 func (f *feed) run(ctx context.Context) error {
 	// With an id from the start, who is cut off before the first message misses none.
 	err := f.flush("retry: 1000\n" + f.id() + "\n\n")
 	for err == nil {
 		beat, cancel := context.WithTimeout(ctx, heartbeat)
-		err = f.o.Path.FollowReserving(beat, f.topic, f.at,
+		err = f.reader.Follow(beat,
 			func(bytes int) error { return f.reserve(ctx, bytes) },
 			func(batch []message.Message) error { return f.deliver(ctx, batch) })
 		cancel()
@@ -135,7 +123,7 @@ func (f *feed) run(ctx context.Context) error {
 	return err
 }
 
-func (f *feed) id() string { return "id: " + f.o.Path.FormatPosition(f.at) }
+func (f *feed) id() string { return "id: " + f.reader.Position() }
 
 // reserve replaces the lease by one for a batch of the given bytes, and watches the consumer while it holds them.
 func (f *feed) reserve(ctx context.Context, bytes int) error {
@@ -171,7 +159,7 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 	bePatient(f.w)
 	permit := f.ingest.Permit(f.client, f.group)
 	for i := range batch {
-		if f.at = f.at.Behind(&batch[i]); permit.Selective(f.topic) && permit.MayDeliver([]byte(f.topic), batch[i].Properties) != nil {
+		if f.broker = f.reader.Pass(&batch[i]); permit.Selective(f.topic) && permit.MayDeliver([]byte(f.topic), batch[i].Properties) != nil {
 			continue
 		}
 		if err := f.writeMessage(ctx, &batch[i]); err != nil {
@@ -187,7 +175,7 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 	if !f.autoCommit {
 		return nil
 	}
-	return f.o.Path.Commit(f.topic, f.group, f.at)
+	return f.reader.Commit(ctx)
 }
 
 // plainBody returns the decompressed body of m, within the lease. ok is false if it cannot be decompressed.
@@ -226,7 +214,7 @@ func (f *feed) writeMessage(ctx context.Context, m *message.Message) error {
 		return err
 	}
 	e := eventOf(m)
-	e.Compressed = !plain
+	e.Broker, e.Compressed = f.broker, !plain
 	out := f.watchdog.Writer(f.w)
 	if _, err := io.WriteString(out, f.id()+"\ndata: "); err != nil {
 		return err
@@ -268,13 +256,13 @@ func (d *Door) postPosition(w http.ResponseWriter, r *http.Request, c ingest.Cli
 	if err := b.receive(w, r, maxPosition, maxPosition); err != nil {
 		return err
 	}
-	at, err := d.o.Path.ParsePosition(string(bytes.TrimSpace(b.text)))
-	if err != nil {
-		return err
+	complete, err := d.topics.Commit(r.Context(), c, topic, group, string(bytes.TrimSpace(b.text)))
+	switch {
+	case err != nil:
+	case complete:
+		w.WriteHeader(http.StatusNoContent)
+	default:
+		w.WriteHeader(http.StatusAccepted)
 	}
-	if err := d.o.Path.Commit(topic, group, at); err != nil {
-		return err
-	}
-	w.WriteHeader(http.StatusNoContent)
-	return nil
+	return err
 }

@@ -16,7 +16,7 @@ func (n *Node) openAuthority(c *configs.Config) error {
 		return nil
 	}
 	hosts := hostsOf(slices.Concat(c.Gateway.Addresses(), c.Broker.Namesrv, []string{
-		c.Namesrv.Listen, c.Broker.Listen, c.GRPC.Listen, c.Broker.Advertise, n.routeAddress(c.Broker.Advertise, c.Broker.TLS), "localhost:", "127.0.0.1:",
+		c.Namesrv.Listen, c.Broker.Listen, c.GRPC.Listen, c.HTTP.Listen, c.Broker.Advertise, n.routeAddress(c.Broker.Advertise, c.Broker.TLS), "localhost:", "127.0.0.1:",
 	}))
 	f, err := certs.OpenAuthorityFile(c.Gateway.Authority, hosts, n.log)
 	switch {

@@ -31,6 +31,7 @@ const (
 	ControllerPeer      ListenerName = "controller peer"
 	Gateway             ListenerName = "gateway"
 	BrokerGRPC          ListenerName = "broker grpc"
+	BrokerHTTP          ListenerName = "broker http"
 	SidecarGRPC         ListenerName = "sidecar grpc"
 	Admin               ListenerName = "admin"
 	Pprof               ListenerName = "profiles"

@@ -224,6 +224,9 @@ func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
 	if err := n.openGRPC(c, inputs); err != nil {
 		return fmt.Errorf("grpc.listen: %w", err)
 	}
+	if err := n.openHTTP(c, inputs); err != nil {
+		return fmt.Errorf("http.listen: %w", err)
+	}
 	// The sidecar comes last, because only its Run releases it.
 	if c.Has(configs.RoleSidecar) {
 		if err := n.openSidecar(c, inputs); err != nil {

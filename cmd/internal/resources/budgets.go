@@ -15,7 +15,7 @@ func budgetSize(limit int64) int64 {
 // Budgets holds the memory budget of each role.
 type Budgets struct {
 	Core, Sidecar *membudget.Budget // Core serves the name server, the broker and the controller
-	GRPC          *membudget.Budget // for gRPC calls that wait for a role
+	GRPC          *membudget.Budget // for gRPC calls and a core's HTTP requests, which wait for a role
 	size          int64             // bytes of Core and Sidecar together
 }
 

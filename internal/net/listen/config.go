@@ -43,6 +43,8 @@ func runs(c Config, section, replicated string) bool {
 		return c.Has("namesrv") || c.Has("broker")
 	case "grpc":
 		return c.GRPCRole() != ""
+	case "http":
+		return c.Has("broker")
 	case role + ".replication":
 		return role == replicated
 	}

@@ -55,6 +55,7 @@ var Table = []Spec{
 	{Name: "admin", Section: "admin", Field: "listen", Network: TCP, TLS: true},
 	{Name: "gateway", Section: "gateway", Field: "listen", Network: TCP, TLS: true},
 	{Name: "grpc", Section: "grpc", Field: "listen", Network: TCP}, // the node adds its role's name and certificate
+	{Name: "broker http", Section: "http", Field: "listen", Network: TCP, TLS: true},
 }
 
 // Key returns the full configuration key.

@@ -1,0 +1,77 @@
+package corehttp
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/ingest"
+)
+
+// Commit implements web.Topics. It succeeds if any broker group has taken its part. A position covers all queues, so a
+// later commit makes up for the others, and until then they can only repeat messages.
+func (b *Brokers) Commit(ctx context.Context, c ingest.Client, topic, group, text string) (complete bool, err error) {
+	at, err := parsePosition(text)
+	if err = cmp.Or(checkGroup(group), err); err != nil {
+		return false, err
+	}
+	route, err := b.routes.get(ctx, topic, routeAge)
+	if err != nil {
+		return false, err
+	}
+	s, release := b.share(c)
+	defer release()
+	queues := at.queues()
+	brokers := slices.DeleteFunc(slices.Clone(route.Brokers), func(g *lookup.Broker) bool {
+		return !slices.ContainsFunc(queues, func(q queue) bool { return q.broker == g.Name })
+	})
+	asked := b.preferResponsive(brokers)
+	errs := make([]error, len(asked))
+	var calls sync.WaitGroup
+	for i, broker := range asked {
+		calls.Go(func() {
+			for _, q := range queues {
+				if q.broker == broker.Name && q.id < broker.Read && errs[i] == nil {
+					errs[i] = s.commit(ctx, broker, topic, group, q.id, at.places[q])
+				}
+			}
+		})
+	}
+	calls.Wait()
+	for _, err := range errs {
+		if isDenial(err) || errcode.Is(err, protocol.InvalidParameter) {
+			return false, err
+		}
+	}
+	if len(errs) > 0 && !slices.Contains(errs, nil) {
+		return false, ingest.Unavailable(errs[0])
+	}
+	return len(asked) == len(brokers) && cmp.Or(errs...) == nil, nil
+}
+
+// commit moves a group to a place. Because of the epoch, the broker ignores an offset that is lower than the group's or
+// older than a reset, and takes one from another history of the queue only up to the divergence.
+func (s *session) commit(ctx context.Context, to *lookup.Broker, topic, group string, id int32, at place) error {
+	h := &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: group, Topic: topic, QueueID: id, CommitOffset: at.offset}
+	req := protocol.NewRequest(protocol.UpdateConsumerOffset, h, nil)
+	req.AddField(queueepoch.Field, at.epoch.String())
+	_, err := s.call(ctx, callTimeout, to, req)
+	return err
+}
+
+func checkGroup(group string) error {
+	if err := message.ValidateGroup(group); err != nil {
+		return protocol.Errorf(protocol.InvalidParameter, "%v", err)
+	}
+	if strings.HasPrefix(group, message.SystemGroupPrefix) {
+		return protocol.Errorf(protocol.NoPermission, "the consumer group %s is the brokers' own", group)
+	}
+	return nil
+}

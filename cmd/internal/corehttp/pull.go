@@ -1,0 +1,105 @@
+package corehttp
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
+	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+const (
+	longPoll = 20 * time.Second
+	maxBatch = 256 // messages; a broker may have a lower limit
+)
+
+// A source is a topic as one client reads it. It makes the requests about single queues, and is safe for concurrent use.
+type source struct {
+	*session
+	topic, group string
+}
+
+// offset returns the offset that a request asks for, as a place whose epoch the first read will supply.
+func (s *source) offset(ctx context.Context, from *lookup.Broker, code protocol.RequestCode, h protocol.Header) (place, error) {
+	var found protocol.OffsetResponse
+	resp, err := s.call(ctx, callTimeout, from, protocol.NewRequest(code, h, nil))
+	if err == nil {
+		err = resp.DecodeHeader(&found)
+	}
+	return place{offset: max(found.Offset, 0)}, err
+}
+
+// end returns the place after a queue's last message.
+func (s *source) end(ctx context.Context, from *lookup.Broker, id int32) (place, error) {
+	return s.offset(ctx, from, protocol.GetMaxOffset, &protocol.GetMaxOffsetRequest{Topic: s.topic, QueueID: id})
+}
+
+// start returns the place in a queue that has not been read yet: the group's, or else that of position.since.
+func (s *source) start(ctx context.Context, from *lookup.Broker, id int32, since int64) (place, error) {
+	if s.group != "" {
+		at, err := s.offset(ctx, from, protocol.QueryConsumerOffset,
+			&protocol.QueryConsumerOffsetRequest{ConsumerGroup: s.group, Topic: s.topic, QueueID: id, SetZeroIfNotFound: protocol.Some(false)})
+		if !errcode.Is(err, protocol.QueryNotFound) {
+			return at, err
+		}
+	} else if since > 0 {
+		return s.offset(ctx, from, protocol.SearchOffsetByTimestamp, &protocol.SearchOffsetRequest{Topic: s.topic, QueueID: id, Timestamp: since})
+	}
+	return s.offset(ctx, from, protocol.GetMinOffset, &protocol.GetMinOffsetRequest{Topic: s.topic, QueueID: id})
+}
+
+// A backlog is the size of the next batch of a queue.
+type backlog struct{ messages, bytes int }
+
+// await waits for messages at a place, and returns the size of their first batch. Without any, it returns after a while,
+// or as soon as the broker has corrected the place.
+func (s *source) await(ctx context.Context, from *lookup.Broker, id int32, at place) (next place, found backlog, err error) {
+	req := s.request(id, at, maxBatch, longPoll)
+	req.AddField(protocol.FieldMeasure, "1")
+	resp, next, err := s.read(ctx, longPoll+callTimeout, from, req)
+	if err == nil && resp.Err() == nil {
+		size, _ := resp.Fields.Get(protocol.FieldMeasure)
+		_, err = fmt.Sscanf(string(size), "%d/%d", &found.messages, &found.bytes)
+	}
+	return next, found, err
+}
+
+// fetch returns up to count messages from a place on, and the place after them.
+func (s *source) fetch(ctx context.Context, from *lookup.Broker, id int32, at place, count int) (next place, batch []message.Message, err error) {
+	resp, next, err := s.read(ctx, callTimeout, from, s.request(id, at, count, 0))
+	if err != nil {
+		return next, nil, err
+	}
+	malformed := message.EachRecord(resp.Body, func(record []byte) bool {
+		batch = append(batch, message.Message{Topic: s.topic})
+		err = message.Decode(record, &batch[len(batch)-1])
+		return err == nil
+	})
+	return next, batch, cmp.Or(err, malformed)
+}
+
+func (s *source) request(id int32, at place, count int, wait time.Duration) *protocol.Command {
+	req := protocol.NewRequest(protocol.ReadMessages, &protocol.PullMessageRequest{
+		ConsumerGroup: []byte(s.group), Topic: []byte(s.topic), QueueID: id, QueueOffset: at.offset, MaxMsgNums: int32(count),
+		SysFlag: protocol.PullSubscription | protocol.PullSuspend, SuspendTimeoutMillis: wait.Milliseconds(), Subscription: []byte("*"),
+	}, nil)
+	req.AddField(queueepoch.Field, at.epoch.String())
+	return req
+}
+
+// read sends a request, and returns the response and the place that it names.
+func (s *source) read(ctx context.Context, timeout time.Duration, from *lookup.Broker, req *protocol.Command) (*protocol.Command, place, error) {
+	resp, err := s.call(ctx, timeout, from, req)
+	if err != nil && !errcode.Is(err, protocol.PullNotFound, protocol.PullRetryImmediately, protocol.PullOffsetMoved) {
+		return nil, place{}, err
+	}
+	var h protocol.PullMessageResponse
+	epoch, err := queueepoch.Of(resp)
+	err = cmp.Or(err, resp.DecodeHeader(&h))
+	return resp, place{h.NextBeginOffset, epoch.Value}, err
+}
