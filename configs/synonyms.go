@@ -70,7 +70,7 @@ var keySynonyms = []term{
 	{inDownlink, "local_topic target destination", "to"},
 	{inDownlink, "durable group_id consumer_group", "group"},
 
-	{inTLSServer + " grpc", "port host address addr bind bind_address listener listen_address endpoint", "listen"},
+	{inTLSServer + " grpc http", "port host address addr bind bind_address listener listen_address endpoint", "listen"},
 	{inTLSServer + " " + inUpstream, "ssl", "tls"},
 	{inTLSServer + " " + inUpstream, "cert cert_file", "tls.cert"},
 	{inTLSServer + " " + inUpstream, "key_file", "tls.key"},
@@ -113,7 +113,7 @@ var keyAdvice = []term{
 	{topLevel, "mqtt", "with the role sidecar, sidecar.inputs.mqtt accepts MQTT clients, and sidecar.upstreams forwards to an MQTT server"},
 	{topOrSidecar, "kafka nats jetstream", "name the server to forward to in sidecar.upstreams"},
 	{topLevel + " access", "users accounts", "add users with 'sluice user create', or list those of one input in its users"},
-	{inPortInput + " admin gateway grpc", "enable enabled", "an address in listen enables it"},
+	{inPortInput + " admin gateway grpc http", "enable enabled", "an address in listen enables it"},
 	{inServerTLS, "enable enabled", "cert and key enable it"},
 	{"sidecar.inputs.syslog", "listen port address mode", "give an address in udp or tcp, or a path in unix"},
 	{inUpstream, "auth basic_auth", "write user and password, or token, directly in the upstream"},

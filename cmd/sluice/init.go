@@ -39,7 +39,7 @@ For a replicated core, list all hosts with --members and their gateways with --a
 	applications := cmd.Flags().String("applications", "", "`HOST` at which applications reach a core of one host; 127.0.0.1 keeps their ports closed")
 	var ports corePorts
 	cmd.Flags().StringVar(&ports.http, "http", "", "serve the HTTP API for applications at `HOST:PORT`, such as 0.0.0.0:9890; beyond loopback it uses TLS")
-	cmd.Flags().StringVar(&ports.console, "console", "", "serve the console and metrics at `HOST:PORT`, such as 127.0.0.1:9880")
+	cmd.Flags().StringVar(&ports.console, "console", "", "serve the console and metrics at a loopback `HOST:PORT`, such as 127.0.0.1:9880")
 	cmd.MarkFlagsMutuallyExclusive("applications", "members")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := target()
@@ -88,6 +88,9 @@ func coreFiles(ctx context.Context, c setup, addresses, members []string, applic
 	listen, err := gatewayListen(addresses)
 	if err != nil {
 		return nil, err
+	}
+	if host, _, err := net.SplitHostPort(ports.console); err == nil && host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		return nil, usagef("--console: %s is beyond loopback, where a password needs TLS; give 127.0.0.1, or set admin.listen and admin.tls in the file", ports.console)
 	}
 	authority, err := enroll.NewAuthority()
 	if err != nil {

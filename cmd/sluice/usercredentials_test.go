@@ -83,6 +83,26 @@ func TestCredentialsWorkAtALoneNameServerAndTwoBrokerGroups(t *testing.T) {
 	run(core, create).want(t, exitFailure, "the same gateway.authority")
 }
 
+func TestInitOpensTheHTTPAPIAndTheConsoleOnRequest(t *testing.T) {
+	for flags, want := range map[string][2]string{
+		"":                    {},
+		"--http 0.0.0.0:9890": {"0.0.0.0:9890", ""},
+		"--http [::1]:9890 --console 127.0.0.1:9880": {"[::1]:9890", "127.0.0.1:9880"},
+	} {
+		file := filepath.Join(t.TempDir(), "core.yaml")
+		call(t, nil, append(strings.Fields("init --address 127.0.0.1:9443 "+flags), "-c", file)...).want(t, exitOK, "wrote")
+		c, err := configs.Loader{File: file}.Load()
+		fixture.Must(t, err)
+		if got := [2]string{c.HTTP.Listen, c.Admin.Listen}; got != want {
+			t.Errorf("%s: the listeners are %q, want %q", flags, got, want)
+		}
+	}
+	for flags, want := range map[string]string{"--http 9890": "http.listen", "--console 0.0.0.0:9880": "admin.tls"} {
+		args := append(strings.Fields("init --address 127.0.0.1:9443 "+flags), "-c", filepath.Join(t.TempDir(), "core.yaml"))
+		call(t, nil, args...).want(t, exitUsage, want)
+	}
+}
+
 func TestInitOpensPortsOnlyAtAnAddressOfThisHost(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--address 127.0.0.1:9443":                          "127.0.0.1:9876",

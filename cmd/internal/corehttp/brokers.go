@@ -44,6 +44,7 @@ type Engine interface {
 // Options configure Brokers. Only Network may be nil.
 type Options struct {
 	Engine      Engine
+	Cluster     string
 	NameServers []string
 	Network     sockets.Network   // dials other servers
 	Signer      *signature.Signer // of a super user, for routes and to tell other brokers the address of a client

@@ -26,8 +26,9 @@ func (b *Brokers) Commit(ctx context.Context, c ingest.Client, topic, group, tex
 	if err != nil {
 		return false, err
 	}
-	s, release := b.share(c)
+	shared, release := b.share(c)
 	defer release()
+	s := source{shared, topic, group}
 	queues := at.queues()
 	brokers := slices.DeleteFunc(slices.Clone(route.Brokers), func(g *lookup.Broker) bool {
 		return !slices.ContainsFunc(queues, func(q queue) bool { return q.broker == g.Name })
@@ -39,7 +40,7 @@ func (b *Brokers) Commit(ctx context.Context, c ingest.Client, topic, group, tex
 		calls.Go(func() {
 			for _, q := range queues {
 				if q.broker == broker.Name && q.id < broker.Read && errs[i] == nil {
-					errs[i] = s.commit(ctx, broker, topic, group, q.id, at.places[q])
+					errs[i] = s.commit(ctx, broker, q.id, at.places[q])
 				}
 			}
 		})
@@ -58,11 +59,20 @@ func (b *Brokers) Commit(ctx context.Context, c ingest.Client, topic, group, tex
 
 // commit moves a group to a place. Because of the epoch, the broker ignores an offset that is lower than the group's or
 // older than a reset, and takes one from another history of the queue only up to the divergence.
-func (s *session) commit(ctx context.Context, to *lookup.Broker, topic, group string, id int32, at place) error {
-	h := &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: group, Topic: topic, QueueID: id, CommitOffset: at.offset}
-	req := protocol.NewRequest(protocol.UpdateConsumerOffset, h, nil)
-	req.AddField(queueepoch.Field, at.epoch.String())
-	_, err := s.call(ctx, callTimeout, to, req)
+func (s *source) commit(ctx context.Context, to *lookup.Broker, id int32, at place) error {
+	send := func() error {
+		h := &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: s.group, Topic: s.topic, QueueID: id, CommitOffset: at.offset}
+		req := protocol.NewRequest(protocol.UpdateConsumerOffset, h, nil)
+		req.AddField(queueepoch.Field, at.epoch.String())
+		_, err := s.call(ctx, callTimeout, to, req)
+		return err
+	}
+	err := send()
+	if errcode.Is(err, protocol.SubscriptionGroupNotExist) { // only a read creates a group, and a commit may come first
+		if _, _, err = s.await(ctx, to, id, at, 0); err == nil {
+			err = send()
+		}
+	}
 	return err
 }
 

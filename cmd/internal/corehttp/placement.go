@@ -3,6 +3,7 @@ package corehttp
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
 // This file selects the queue of each message that is sent.
@@ -39,7 +41,7 @@ func (b *Brokers) writableRoute(ctx context.Context, topic string, maxAge time.D
 	case len(brokers) == 0 && exists:
 		return nil, protocol.Errorf(protocol.NoPermission, "topic %s has no writable queue", topic)
 	case len(brokers) == 0:
-		return nil, protocol.Errorf(protocol.TopicNotExist, "topic %s does not exist, and no broker creates topics; run 'sluice topic create'", topic)
+		return nil, b.explainMissing(ctx, topic)
 	case exists:
 		return &lookup.Route{Topic: topic, Brokers: brokers}, nil
 	case !keyed:
@@ -51,6 +53,19 @@ func (b *Brokers) writableRoute(ctx context.Context, topic string, maxAge time.D
 		creator.Write = 1
 	}
 	return &lookup.Route{Topic: topic, Brokers: []*lookup.Broker{&creator}}, nil
+}
+
+// explainMissing returns the error for a topic that no broker has or creates. It is permanent only if a master has
+// registered, which each does with a topic of the cluster's name.
+func (b *Brokers) explainMissing(ctx context.Context, topic string) error {
+	cluster, err := b.routes.get(ctx, b.o.Cluster, 0)
+	switch {
+	case err != nil:
+		return err
+	case !slices.ContainsFunc(cluster.Brokers, func(g *lookup.Broker) bool { return g.Address != "" }):
+		return ingest.Unavailable(errors.New("no broker is registered at the name servers as a master"))
+	}
+	return protocol.Errorf(protocol.TopicNotExist, "topic %s does not exist, and no broker creates topics; run 'sluice topic create'", topic)
 }
 
 // preferResponsive returns the responsive ones of some broker groups, or else those with a master, or else all.

@@ -56,12 +56,12 @@ func (s *source) start(ctx context.Context, from *lookup.Broker, id int32, since
 // A backlog is the size of the next batch of a queue.
 type backlog struct{ messages, bytes int }
 
-// await waits for messages at a place, and returns the size of their first batch. Without any, it returns after a while,
+// await waits for messages at a place, and returns the size of their first batch. Without any, it returns after wait,
 // or as soon as the broker has corrected the place.
-func (s *source) await(ctx context.Context, from *lookup.Broker, id int32, at place) (next place, found backlog, err error) {
-	req := s.request(id, at, maxBatch, longPoll)
+func (s *source) await(ctx context.Context, from *lookup.Broker, id int32, at place, wait time.Duration) (next place, found backlog, err error) {
+	req := s.request(id, at, maxBatch, wait)
 	req.AddField(protocol.FieldMeasure, "1")
-	resp, next, err := s.read(ctx, longPoll+callTimeout, from, req)
+	resp, next, err := s.read(ctx, wait+callTimeout, from, req)
 	if err == nil && resp.Err() == nil {
 		size, _ := resp.Fields.Get(protocol.FieldMeasure)
 		_, err = fmt.Sscanf(string(size), "%d/%d", &found.messages, &found.bytes)

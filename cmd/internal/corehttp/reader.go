@@ -178,7 +178,7 @@ func (r *reader) watch(q queue, master *lookup.Broker) {
 	r.tasks.Go(func() {
 		defer cancel()
 		if placed {
-			w.at, w.found, w.err = r.await(ctx, master, q.id, at)
+			w.at, w.found, w.err = r.await(ctx, master, q.id, at, longPoll)
 		} else {
 			w.at, w.err = r.start(ctx, master, q.id, since)
 		}
@@ -254,7 +254,7 @@ func (r *reader) Position() string {
 // Commit implements web.Reader. A commit that is lost can only repeat messages, so the stream goes on.
 func (r *reader) Commit(ctx context.Context) error {
 	w := r.current
-	return r.tolerate(r.commit(ctx, w.master, r.topic, r.group, w.id, r.at.places[w.queue]))
+	return r.tolerate(r.commit(ctx, w.master, w.id, r.at.places[w.queue]))
 }
 
 // Close implements web.Reader.
