@@ -24,7 +24,7 @@ var (
 	notRun     = regexp.MustCompile(`^not run: \S`)
 	fileName   = regexp.MustCompile(`\A# ([\w-]+\.\w+)\n`)
 	// listings are the languages of blocks that have no commands.
-	listings = []string{"diagram", "go", "ini", "nginx", "properties", "python", "yaml", "yml"}
+	listings = []string{"diagram", "go", "ini", "nginx", "properties", "python", "sql", "yaml", "yml"}
 )
 
 // parseSteps returns the steps of a page. It fails for a block that may have commands, but would be left out without a reason.
