@@ -22,7 +22,7 @@ import (
 )
 
 func newDLQ(s streams) *cobra.Command {
-	cmd := group("dlq", "Manage a sidecar's dead letters: messages that an upstream rejected permanently",
+	cmd := group("dlq", "Manage the dead letters of routes: messages that an upstream rejected permanently",
 		"  sluice dlq list\n  sluice dlq show 7\n  sluice dlq replay --topic orders\n  sluice dlq drop 7")
 	cmd.AddCommand(newDLQList(), newDLQShow(), newDLQReplay(), newDLQDrop(s))
 	return cmd
@@ -202,7 +202,7 @@ func newDLQReplay() *cobra.Command {
 		Use: "replay [ID...]", Short: "Send dead letters again, each to the upstream that rejected it",
 		Long: `Send dead letters again, each to the upstream that rejected it. The messages that they block follow.
 
-The sidecar retries until the upstream responds, even across restarts. The command fails if a
+The process retries until the upstream responds, even across restarts. The command fails if a
 message is rejected again, or is not delivered within --wait.`,
 		Example: "  sluice dlq replay 7 8\n  sluice dlq replay --upstream core --reason 'too large'\n  sluice dlq replay --all --wait 0",
 	}
@@ -274,7 +274,7 @@ func reportReplay(cmd *cobra.Command, asJSON bool, o replayOutcome) error {
 		return fmt.Errorf("dead letter %d was refused again: %s", left[i].ID, left[i].Reason)
 	}
 	if slices.ContainsFunc(left, func(l deadletters.Letter) bool { return l.State != deadletters.Delayed }) {
-		return errors.New("not delivered yet; the sidecar keeps retrying, and 'sluice status' shows why it waits")
+		return errors.New("not delivered yet; the process keeps retrying, and 'sluice status' shows why it waits")
 	}
 	if len(left) > 0 && !asJSON {
 		cmd.Printf("%d delayed, to be sent when due\n", len(left))

@@ -22,8 +22,8 @@ func newGaps() *cobra.Command {
 	var stream, dir string
 	cmd := &cobra.Command{
 		Use:   "gaps",
-		Short: "Show which messages a sidecar has dropped, and why",
-		Long: "Show a sidecar's newest gap records, and the totals since its store was created.\n" +
+		Short: "Show which messages a sidecar or a broker's routes have dropped, and why",
+		Long: "Show the newest gap records, and the totals since the store was created.\n" +
 			"Every record is also forwarded upstream, in the topic " + ledger.GapTopic + ".",
 		Example: "  sluice gaps\n  sluice gaps --stream telemetry --json\n  sluice gaps --dir /mnt/card/sluice/sidecar",
 		Args:    cobra.NoArgs,

@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// sidecarSection is the heading of the commands that concern only a sidecar.
-const sidecarSection = "Sidecar:"
+// sidecarSection is the heading of the commands that concern a sidecar, or a broker with routes.
+const sidecarSection = "Forwarding:"
 
 // helpSections are the headings of the root help, each with its commands.
 var helpSections = []struct {

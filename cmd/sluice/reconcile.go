@@ -22,12 +22,12 @@ var errUnchecked = errors.New("no difference found, but not all could be checked
 func newReconcile() *cobra.Command {
 	var ask sidecar.ReconcileRequest
 	cmd := &cobra.Command{
-		Use: "reconcile", Short: "Compare what a sidecar has forwarded with what its upstreams have", Args: cobra.NoArgs,
+		Use: "reconcile", Short: "Compare what a sidecar or a broker has forwarded with what its upstreams have", Args: cobra.NoArgs,
 		Long: `Compare the forwarded messages that are still in the spool with those stored by upstream Sluice brokers, using
 counts and hashes of ranges. Both sides read the topics; nothing is changed.
 
 Exit codes: 0 every message is upstream once or accounted for; 1 some are missing, duplicated or different,
-or the sidecar does not respond; 2 wrong arguments; 3 no difference, but not all could be checked.`,
+or the process does not respond; 2 wrong arguments; 3 no difference, but not all could be checked.`,
 		Example: "  sluice reconcile\n  sluice reconcile --upstream core --topic 'plant-*' --last 100000\n  sluice reconcile --json",
 	}
 	cmd.Flags().StringVar(&ask.Upstream, "upstream", "", "only messages forwarded to the upstream `NAME`")
