@@ -66,6 +66,7 @@ const (
 	KindKafka    = "kafka"
 	KindMQTT     = "mqtt"
 	KindHTTP     = "http"
+	KindPostgres = "postgres"
 )
 
 // Log says what is logged, on stderr.
@@ -132,7 +133,7 @@ func (t TLS) RejectsPlainText() bool { return t.Required || t.ClientCA != "" }
 
 // ClientTLS says how a connection to an upstream is secured.
 type ClientTLS struct {
-	// Connect with TLS. A `url` with `wss://` or `tls://` implies it.
+	// Connect with TLS. A `url` with `wss://`, `tls://` or `sslmode=verify-full` implies it.
 	Enabled bool `koanf:"enabled"`
 	// PEM file of trusted authorities. Defaults to the system's roots.
 	CA string `koanf:"ca" format:"path" file:"true"`
@@ -376,10 +377,10 @@ type HTTPDoor struct {
 // only; setting one on an upstream of another kind is an error.
 type Upstream struct {
 	// Protocol of the upstream. It is needed only where it does not follow from the other keys; see docs/reference/configuration.md#upstreams.
-	Kind string `koanf:"kind" oneof:"rocketmq,nats,kafka,mqtt,http"`
+	Kind string `koanf:"kind" oneof:"rocketmq,nats,kafka,mqtt,http,postgres"`
 
 	// URLs of the servers or, for kind `rocketmq`, of gateways, as a list or separated by commas. Kind `http` takes one, which
-	// is a template.
+	// is a template. Kind `postgres` takes one, which names the database and may have a login and `sslmode`.
 	URL string `koanf:"url" join:","`
 	// A NATS server's authentication token, a bearer token for HTTP or Kafka or, for kind `rocketmq`, a token of `sluice edge token` to join
 	// with at the first start. An edge that has joined no longer needs it.
@@ -451,6 +452,11 @@ type Upstream struct {
 	// Headers of every request.
 	Headers []Header `koanf:"headers" kind:"http"`
 
+	// Table that gets a row for each message, as `NAME` or `SCHEMA.NAME`. It is created if it is missing. Required unless `statement` is set.
+	Table string `koanf:"table" kind:"postgres"`
+	// SQL statement that stores a batch in tables of your own, instead of `table`. `$1` is a `jsonb` array with an object for each message.
+	Statement string `koanf:"statement" kind:"postgres"`
+
 	// TLS for connections to the upstream.
 	TLS ClientTLS `koanf:"tls"`
 	// Timeout of a handshake, request or acknowledgement. Time during which data is being transferred does not count.
@@ -484,7 +490,7 @@ type Upstream struct {
 // takes messages one by one, and the pause between two batches is all that a limit costs there.
 type Batch struct {
 	// Messages per batch.
-	Messages int64 `koanf:"messages" default:"1024" default_nats:"4096" default_kafka:"16384" range:"1,65536" reload:"live"`
+	Messages int64 `koanf:"messages" default:"1024" default_nats:"4096" default_kafka:"16384" default_postgres:"4096" range:"1,65536" reload:"live"`
 	// Bytes per batch and per request: 4KiB to 4MiB.
 	Bytes Size `koanf:"bytes" default:"1MiB" default_nats:"4MiB" default_kafka:"4MiB"`
 }

@@ -129,4 +129,4 @@ func (c *Config) completeUpstreamsOf(f Forwarding, expansions map[string]expansi
 }
 
 // encryptedURL has the schemes of all kinds, so that one of another kind causes no second error.
-var encryptedURL = regexp.MustCompile(`^\s*(?i:wss|tls|https|mqtts|ssl|sasl_ssl)://`)
+var encryptedURL = regexp.MustCompile(`^\s*(?i:wss|tls|https|mqtts|ssl|sasl_ssl)://|^\s*(?i:postgres(ql)?)://.*\?sslmode=(require|verify-)`)

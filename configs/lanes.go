@@ -27,6 +27,7 @@ var upstreamKinds = map[string]upstreamKind{
 	KindKafka:    {schemes: []string{"kafka", "plaintext", "sasl_plaintext", "sasl_ssl"}, check: (*checker).kafka},
 	KindMQTT:     {schemes: []string{"mqtt", "mqtts"}, check: (*checker).mqttUpstream},
 	KindHTTP:     {schemes: []string{"http", "https"}, check: (*checker).httpUpstream},
+	KindPostgres: {schemes: []string{"postgres", "postgresql"}, check: (*checker).postgres},
 }
 
 // kindNames lists the kinds that match, as "a, b or c".
@@ -38,7 +39,7 @@ func kindNames(match func(upstreamKind) bool) string {
 
 func (k *checker) upstream(key string, u Upstream) {
 	if u.Kind == "" {
-		k.failf(key+".kind", "must be given: %s; only a url that begins with sluice://, nats://, kafka://, mqtt(s):// or http(s):// implies it",
+		k.failf(key+".kind", "must be given: %s; only a url that begins with sluice://, nats://, kafka://, postgres://, mqtt(s):// or http(s):// implies it",
 			kindNames(func(upstreamKind) bool { return true }))
 		return
 	}

@@ -130,6 +130,7 @@ var valueSynonyms = []term{
 	{"kind", "sluice core", "rocketmq"},
 	{"kind", "jetstream", "nats"},
 	{"kind", "redpanda", "kafka"},
+	{"kind", "postgresql pg pgsql", "postgres"},
 	{"kind", "mosquitto emqx", "mqtt"},
 	{"kind", "webhook prometheus otlp influxdb loki elasticsearch opensearch", "http"},
 	{"role", "primary leader", "master"},

@@ -30,7 +30,7 @@ var rows = []struct {
 	{"parts", []string{"broker/...", "internal/rocketmq/missed", "internal/fleet", "internal/delivery/lanerule", "internal/delivery/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "cmd/internal/resources", "internal/bench", "settings", "internal/cluster/replica/...", "internal/cluster/election", "internal/cluster/controller/...", "internal/storage/mqttstate", "internal/rocketmq/query", "internal/net/httpguard", "internal/fleet/gateway", "internal/rocketmq/grpcapi/...", "internal/observe/brokerstats", "internal/observe/storestatus"}},
 	{"commit point", []string{"internal/storage/commit"}},
 	{"engines", []string{"internal/fleet/outcome", "internal/net/link", "internal/net/listen", "internal/delivery/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/rocketmq/handler", "internal/fleet/identity", "internal/fleet/enroll", "internal/storage/state"}},
-	{"words", []string{"internal/observe/version", "internal/storage/apachestore", "protocol/...", "sockets/...", "internal/delivery/httpapi", "internal/delivery/template", "internal/props/origin", "internal/props/mqttprops", "internal/props/httpprops", "internal/net/wsstream", "internal/text/textfile", "internal/text/shell", "internal/text/hint", "internal/text/keynames", "internal/text/javahash", "internal/text/javaprops", "internal/cluster/deletion", "internal/rocketmq/errcode", "internal/rocketmq/popext", "internal/rocketmq/lookup", "internal/rocketmq/duetime", "internal/rocketmq/queueepoch", "internal/rocketmq/timeshift", "internal/text/timespan", "internal/sched/longlock", "internal/sched/wake", "internal/sched/clock", "internal/sched/membudget", "internal/net/fdlimit", "internal/net/prelogin", "internal/net/rawsocket", "internal/observe/metrics/...", "internal/observe/health", "internal/delivery/undelivered", "internal/text/units"}},
+	{"words", []string{"internal/observe/version", "internal/storage/apachestore", "protocol/...", "sockets/...", "internal/delivery/httpapi", "internal/delivery/pgtarget", "internal/delivery/template", "internal/props/origin", "internal/props/mqttprops", "internal/props/httpprops", "internal/net/wsstream", "internal/text/textfile", "internal/text/shell", "internal/text/hint", "internal/text/keynames", "internal/text/javahash", "internal/text/javaprops", "internal/cluster/deletion", "internal/rocketmq/errcode", "internal/rocketmq/popext", "internal/rocketmq/lookup", "internal/rocketmq/duetime", "internal/rocketmq/queueepoch", "internal/rocketmq/timeshift", "internal/text/timespan", "internal/sched/longlock", "internal/sched/wake", "internal/sched/clock", "internal/sched/membudget", "internal/net/fdlimit", "internal/net/prelogin", "internal/net/rawsocket", "internal/observe/metrics/...", "internal/observe/health", "internal/delivery/undelivered", "internal/text/units"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
@@ -76,6 +76,7 @@ var neighbours = map[string][]string{
 	"upstream/internal/rocketmq":          {"internal/fleet", "internal/delivery/forward"},
 	"upstream/internal/jetstream":         {"internal/delivery/forward"},
 	"upstream/internal/kafka":             {"internal/delivery/forward"},
+	"upstream/internal/postgres":          {"internal/delivery/forward"},
 	"upstream/internal/mqtt":              {"internal/delivery/forward"},
 	"upstream/internal/http":              {"internal/delivery/forward"},
 	"internal/delivery/lanerule":          {"broker/filter"},
@@ -156,7 +157,7 @@ var neighbours = map[string][]string{
 var keep, talk = []string{"spool/..."}, []string{"client", "client/...", "remoting/..."}
 
 // outside are packages that the layers do not bind: tests that span them.
-var outside = []string{"test/...", "internal/testing/memnet", "internal/testing/memfs", "internal/testing/hostclock", "cmd/nodetest", "internal/testing/natstest", "internal/testing/kafkatest", "internal/testing/mqtttest", "internal/rocketmq/grpcapi/grpctest", "internal/delivery/forward/forwardtest", "internal/testing/fixture", "internal/testing/testbin"}
+var outside = []string{"test/...", "internal/testing/memnet", "internal/testing/memfs", "internal/testing/hostclock", "cmd/nodetest", "internal/testing/natstest", "internal/testing/kafkatest", "internal/testing/pgtest", "internal/testing/mqtttest", "internal/rocketmq/grpcapi/grpctest", "internal/delivery/forward/forwardtest", "internal/testing/fixture", "internal/testing/testbin"}
 
 func TestImportsPointDown(t *testing.T) {
 	for _, e := range imports(t) {

@@ -1,5 +1,5 @@
 // Package upstream forwards messages to where a sidecar's lanes lead: a RocketMQ
-// cluster, NATS JetStream, Kafka, or an MQTT or HTTP server.
+// cluster, NATS JetStream, Kafka, PostgreSQL, or an MQTT or HTTP server.
 //
 // A Sender delivers at least once and in order. Whatever it cannot prove to be
 // stored it reports as not accepted, and the caller sends it again, later, with

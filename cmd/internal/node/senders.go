@@ -20,6 +20,7 @@ var senderConstructors = map[string]func(*Node, senderConfig) (upstream.Sender, 
 	configs.KindKafka:    (*Node).newKafka,
 	configs.KindMQTT:     (*Node).newMQTT,
 	configs.KindHTTP:     (*Node).newHTTP,
+	configs.KindPostgres: (*Node).newPostgres,
 }
 
 // A senderConfig is what the sender of one upstream is built from.
@@ -122,5 +123,12 @@ func (n *Node) newKafka(u senderConfig) (upstream.Sender, error) {
 	return upstream.NewKafka(upstream.KafkaOptions{
 		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Token: u.Token, SASL: u.SASL, Topic: u.Topic, ClientID: u.ClientID,
 		NoTransactions: !u.Transactions, Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
+	})
+}
+
+func (n *Node) newPostgres(u senderConfig) (upstream.Sender, error) {
+	return upstream.NewPostgres(upstream.PostgresOptions{
+		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Table: u.Table, Statement: u.Statement,
+		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	})
 }

@@ -1,0 +1,128 @@
+// Package postgres is the driver for PostgreSQL, on pgx's pgconn.
+//
+// Each request of a source is one transaction and one round trip (transaction.go). It first advances the source's row
+// in the cursor table, and fails unless that row still has the sender's ticket and position (cursor.go). Opening a
+// cursor writes a new ticket under the row's lock. That waits for a transaction in progress and fences those that are
+// still in the network, so the position that it returns is final. A restored database has an older position, which
+// the next request or an inspection finds (audit.go).
+//
+// No state outlasts a transaction, not even a prepared statement, so a pooler may give each to another session.
+//
+// Lock order: a source's State, positions.reading, a place in the pool. All other locks are leaves.
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/pgtarget"
+	"github.com/sluicemq/sluice/sockets"
+)
+
+// Options configure a Driver. It needs URL, a user, and either Table or Statement.
+type Options struct {
+	URL     string // postgres://user@host:port/database?sslmode=verify-full
+	TLS     *tls.Config
+	Network sockets.Network // nil: the operating system's
+
+	User, Password string // if the URL has none
+
+	Table     string // NAME or SCHEMA.NAME; it is created if it is missing
+	Statement string // SQL that gets the messages as a jsonb array in $1
+
+	// Timeout limits a login, and the wait for a response while no bytes move; default 10 s.
+	Timeout time.Duration
+	Logger  *slog.Logger // nil: discard
+}
+
+// siteName is Site.Broker for all databases.
+const siteName = "postgres"
+
+// A Driver sends to one database.
+type Driver struct {
+	*forward.Core
+	pool        *pool
+	destination string
+	site        forward.Site
+	cursors     cursorTable
+	positions   positions
+
+	statement   string // stores a batch
+	createTable string // empty with Options.Statement
+}
+
+// New checks o. It opens no connection.
+func New(o Options) (*Driver, error) {
+	o.Timeout, o.Logger = cmp.Or(o.Timeout, 10*time.Second), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	url, err := pgtarget.ParseURL(o.URL)
+	if err != nil {
+		return nil, fmt.Errorf("url: %w", err)
+	}
+	if url.User = cmp.Or(o.User, url.User); url.User == "" || strings.Contains(url.User, "\x00") {
+		return nil, errors.New("want the name of a user, in the URL or beside it")
+	}
+	url.Database = cmp.Or(url.Database, url.User)
+	d := &Driver{statement: o.Statement}
+	var table pgtarget.Table
+	switch {
+	case (o.Table == "") == (o.Statement == ""):
+		return nil, errors.New("want either a table or a statement")
+	case o.Table == "":
+		if err := pgtarget.CheckStatement(o.Statement); err != nil {
+			return nil, fmt.Errorf("statement: %w", err)
+		}
+	default:
+		if table, err = pgtarget.ParseTable(o.Table); err != nil {
+			return nil, fmt.Errorf("table: %w", err)
+		}
+		d.statement, d.createTable = fmt.Sprintf(insertRows, table.SQL()), fmt.Sprintf(createRows, table.SQL())
+	}
+	if d.pool, err = newPool(url, &o, d.suspectLoss); err != nil {
+		return nil, err
+	}
+	d.cursors = newCursorTable(table.Schema)
+	database := url.Address() + "/" + url.Database
+	d.site = forward.Site{Broker: siteName, Cluster: int64(xxhash.Sum64String(database + "/" + table.Schema))}
+	d.destination = fmt.Sprintf("postgres %s table=%s", database, o.Table)
+	if o.Table == "" {
+		d.destination = fmt.Sprintf("postgres %s statement=%016x", database, xxhash.Sum64String(o.Statement))
+	}
+	d.Core = forward.New(d, o.Logger)
+	d.UseSettings(d.destination, url.User)
+	return d, nil
+}
+
+// ownsTable reports whether the driver writes its own columns, and not through a user's statement.
+func (d *Driver) ownsTable() bool { return d.createTable != "" }
+
+// Serve closes all connections when ctx ends.
+func (d *Driver) Serve(ctx context.Context) error {
+	d.pool.setStopped(false)
+	<-ctx.Done()
+	d.pool.setStopped(true)
+	return nil
+}
+
+// Reset drops all connections.
+func (d *Driver) Reset(forward.Remedy) { d.pool.closeAll() }
+
+// Features implements forward.Sender.
+func (d *Driver) Features() forward.Features {
+	return forward.Features{
+		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.pool.link, UseSecret: d.pool.usePassword,
+		Verify: func(ctx context.Context, _ string) error { return d.refresh(ctx) },
+		Probe: func(ctx context.Context) error {
+			d.positions.current.Store(false)
+			return d.refresh(ctx)
+		},
+	}
+}

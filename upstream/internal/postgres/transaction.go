@@ -1,0 +1,123 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+)
+
+// A command is one statement of a transaction.
+type command struct {
+	sql        string
+	parameters [][]byte    // as text, unless types is set
+	types      []uint32    // of parameters in binary format
+	rows       *[][]string // receives the result, if it is not nil
+}
+
+func text(values ...string) (parameters [][]byte) {
+	for _, value := range values {
+		parameters = append(parameters, []byte(value))
+	}
+	return parameters
+}
+
+func decimal(n int64) string { return strconv.FormatInt(n, 10) }
+
+// setUp begins each transaction. Without a lock timeout, each attempt during a long lock would leave a waiting process
+// at the server. Without a synchronous commit, a crash there would lose acknowledged rows.
+const setUp = `SELECT set_config('lock_timeout',$1,true), CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit','on',true) END`
+
+// transact runs commands as one transaction in one round trip. After a *serverError nothing is committed.
+// sent is false if the server has not got the request.
+func (d *Driver) transact(ctx context.Context, commands ...command) (sent bool, err error) {
+	p := d.pool
+	c, err := p.borrow(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer p.giveBack(c)
+	// The explicit block keeps a procedure from committing the cursor without its rows.
+	all := []command{{sql: "BEGIN"}, {sql: setUp, parameters: text(decimal(min(p.timeout/2, time.Hour).Milliseconds()))}}
+	before, began := len(all), time.Now()
+	completed, size, err := c.run(ctx, append(append(all, commands...), command{sql: "COMMIT"}))
+	d.CountWire(size)
+	if err == nil {
+		return true, nil
+	}
+	response, responded := errors.AsType[*pgconn.PgError](err)
+	switch {
+	case responded && !c.session.IsClosed() && classOf(response) != connectionException:
+		failure := &serverError{PgError: response, command: completed - before}
+		if failure.sparesConnection() && c.rollBack(ctx) {
+			return true, failure
+		}
+		err = failure
+	case ctx.Err() != nil:
+		err = ctx.Err()
+	case c.meter.StalledSince(began):
+		err = fmt.Errorf("%w from PostgreSQL at %s within %s", forward.ErrUnanswered, p.url.Address(), p.timeout)
+	default:
+		err = &connectionError{p.url.Address(), err}
+	}
+	// After a fail-over, the open connections may lead to a server that is now read-only.
+	p.disconnect(c)
+	if c.session.IsClosed() {
+		<-c.session.CleanupDone()
+	}
+	p.closeIdle(0)
+	p.broken()
+	return true, err
+}
+
+// run sends commands and reads their results. It returns how many have completed, and the size of the request.
+func (c *conn) run(ctx context.Context, commands []command) (completed, size int, err error) {
+	const framing, binaryFormat = 40, 1
+	var batch pgconn.Batch
+	for _, command := range commands {
+		var formats []int16
+		if command.types != nil {
+			formats = []int16{binaryFormat}
+		}
+		batch.ExecParams(command.sql, command.parameters, command.types, formats, nil)
+		size += framing + len(command.sql)
+		for _, parameter := range command.parameters {
+			size += len(parameter)
+		}
+	}
+	c.meter.Begin(size)
+	defer c.meter.End(size)
+	results := c.session.ExecBatch(ctx, &batch)
+	for completed < len(commands) && results.NextResult() {
+		result, rows := results.ResultReader(), commands[completed].rows
+		for rows != nil && result.NextRow() {
+			var row []string
+			for _, value := range result.Values() {
+				row = append(row, string(value))
+			}
+			*rows = append(*rows, row)
+		}
+		if _, err := result.Close(); err == nil {
+			completed++
+		}
+	}
+	if err = results.Close(); err == nil && completed < len(commands) {
+		err = errUnexpected
+	}
+	return completed, size, err
+}
+
+// rollBack ends a failed transaction, and reports whether the connection is ready for the next.
+func (c *conn) rollBack(ctx context.Context) bool {
+	const idle = 'I' // after a failed COMMIT
+	if c.session.TxStatus() == idle {
+		return true
+	}
+	_, _, err := c.run(ctx, []command{{sql: "ROLLBACK"}})
+	return err == nil
+}
