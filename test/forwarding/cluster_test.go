@@ -76,6 +76,7 @@ var kinds = []kind{
 	{name: "kafka-idempotent", start: startKafka(kafkaIdempotent), readFrame: readRocketMQFrame, deduplicates: true, keepsOrder: true, volatile: true},
 	{name: "kafka-switching", start: startKafka(kafkaSwitching), readFrame: readRocketMQFrame, modelOnly: true},
 	{name: "kafka-plain", start: startKafka(kafkaPlain), readFrame: readRocketMQFrame},
+	{name: "postgres", start: startPostgres, readFrame: readChunk, deduplicates: true, keepsOrder: true},
 	{name: "apache", start: startApache, readFrame: readRocketMQFrame, acknowledgesUnflushed: true},
 	{name: "mqtt5", start: startMQTT("auto"), readFrame: readMQTTFrame, hidesLoss: true},
 	{name: "mqtt311", start: startMQTT("3.1.1"), readFrame: readMQTTFrame, hidesLoss: true, closesAtOversized: true},

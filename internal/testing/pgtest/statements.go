@@ -1,0 +1,142 @@
+package pgtest
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+)
+
+// A result has the rows of a response.
+type result [][][]byte
+
+func (r result) with(values ...any) result {
+	var row [][]byte
+	for _, value := range values {
+		row = append(row, fmt.Append(nil, value))
+	}
+	return append(r, row)
+}
+
+func fail(code, text string) (result, *pgproto3.ErrorResponse) {
+	return nil, &pgproto3.ErrorResponse{Code: code, Message: text}
+}
+
+func integer(text string) int64 {
+	n, _ := strconv.ParseInt(text, 10, 64)
+	return n
+}
+
+// execute runs a statement under the server's lock.
+func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorResponse) {
+	s, is := c.server, func(prefix string) bool { return strings.HasPrefix(sql, prefix) }
+	onCursors := strings.Contains(sql, "sluice_cursors")
+	var rows []Row
+	if is("INSERT") && !onCursors {
+		rows = decodeRows(p)
+	}
+	if c.terminated {
+		return fail("57P01", "terminating connection")
+	} else if s.hook != nil && !is("ROLLBACK") {
+		if code := s.hook(sql, rows); code != "" {
+			return fail(code, "simulated failure")
+		}
+	}
+	switch {
+	case is("BEGIN"):
+		c.cursors, c.ended = map[cursorKey]cursor{}, make(chan struct{})
+	case is("COMMIT"):
+		maps.Copy(s.cursors, c.cursors)
+		s.rows = append(s.rows, c.rows...)
+		c.endTransaction()
+	case is("ROLLBACK"):
+		c.endTransaction()
+	case is("SELECT set_config('lock_timeout'"):
+		c.lockTimeout = time.Duration(integer(p[0])) * time.Millisecond
+	case is("SELECT system_identifier"):
+		return result{}.with(s.id), nil
+	case is("CREATE") && !onCursors:
+		s.hasTable = true
+	case is("CREATE") && s.cursors == nil:
+		s.cursors = map[cursorKey]cursor{}
+	case is("CREATE"):
+	case onCursors && s.cursors != nil:
+		return c.executeOnCursors(is, p)
+	case onCursors, !s.hasTable:
+		return fail("42P01", "relation does not exist")
+	case rows != nil:
+		c.rows = rows
+	default:
+		s.t.Errorf("unknown statement: %s", sql)
+	}
+	return nil, nil
+}
+
+func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (result, *pgproto3.ErrorResponse) {
+	s, key := c.server, cursorKey{p[0], p[1]}
+	switch holder := s.locks[key]; {
+	case is("SELECT source, next"):
+		return s.list(p[0], integer(p[1])), nil
+	case is("SELECT pg_terminate_backend") && holder != nil && !holder.executing:
+		holder.terminate()
+		return result{}.with("t"), nil
+	case is("SELECT pg_terminate_backend"):
+		return nil, nil
+	}
+	row, locked := c.lock(key)
+	switch {
+	case !locked:
+		return fail("55P03", "canceling statement due to lock timeout")
+	case is("INSERT"):
+		c.cursors[key] = cursor{integer(p[2]), row.next, row.fingerprint}
+		return result{}.with(row.next, row.fingerprint, s.starts), nil
+	case row.ticket != integer(p[2]) || row.next != integer(p[3]):
+		return fail("22P02", `invalid input syntax for type integer: "sluice: the cursor has changed"`)
+	}
+	c.cursors[key] = cursor{row.ticket, integer(p[4]), integer(p[5])}
+	return result{}.with(1), nil
+}
+
+// list returns the sum of an edge's positions and, unless the client knows that, each of them.
+func (s *Server) list(edge string, known int64) (rows result) {
+	var sum int64
+	for key, c := range s.cursors {
+		if key.edge == edge {
+			rows, sum = rows.with(key.source, c.next), sum+c.next
+		}
+	}
+	if sum == known {
+		rows = nil
+	}
+	return rows.with("", sum)
+}
+
+// decodeRows reads the arrays of the table's columns.
+func decodeRows(arrays []string) (rows []Row) {
+	const topic, body, rawBody = 2, 5, 6
+	bodies, rawBodies := decodeArray(arrays[body]), decodeArray(arrays[rawBody])
+	for i, name := range decodeArray(arrays[topic]) {
+		row := Row{Topic: string(name), Body: rawBodies[i], Stored: time.Now()}
+		if bodies[i] != nil {
+			row.Body = bodies[i][1:] // after the version of jsonb's format
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func decodeArray(array string) (values [][]byte) {
+	const headerBytes = 20
+	for rest := []byte(array[headerBytes:]); len(rest) > 0; {
+		var value []byte
+		if n := int32(binary.BigEndian.Uint32(rest)); n >= 0 {
+			value = rest[4 : 4+n]
+		}
+		values, rest = append(values, value), rest[4+len(value):]
+	}
+	return values
+}
