@@ -106,7 +106,7 @@ ON_LOOPBACK = -exec "unshare --net --map-root-user sh -c 'ip link set lo up && e
 PLAIN = $(IN_MEMORY) $(FEW_COLLECTIONS) $(TEST) -timeout 20m
 RACE = CGO_ENABLED=1 $(TEST) -race -timeout 48m -exec $(CURDIR)/test/race-exec
 
-.PHONY: build dist test long models race-build check stress examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop destinations destinations-kafka conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-edge bench-kafka bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
+.PHONY: build dist test long models race-build check stress examples race system system-plain system-race sweeps sweeps-full console release-check vet lint protobuf vectors interop destinations destinations-kafka conformance faults auto-failover soak cross cross-client bench bench-speed bench-replication bench-grpc bench-failover bench-elections bench-wan bench-edge bench-kafka bench-postgres bench-sdk bench-fleet fuzz crash failover auto-failover-long simulate mutations scale packages service image rootfs container
 
 build:
 	$(GO) build -ldflags "$(LDFLAGS)" -o bin/sluice ./cmd/sluice
@@ -216,10 +216,10 @@ interop:
 	@$(TEST) -tags $(BUILD_TAGS),interop $(SHORT) -parallel 3 -timeout 45m -run $(call declared,$(call tagged,interop,test/interop)) ./test/interop
 
 # The manual's recipes for other systems through an outage. The tests mostly wait, so all run at once.
-# Needs Python, Prometheus, InfluxDB, VictoriaMetrics and mosquitto.
+# Needs Python, Prometheus, InfluxDB, VictoriaMetrics, mosquitto, PostgreSQL and PgBouncer.
 destinations:
 	test/destinations/python/run install
-	$(IN_MEMORY) $(TEST) -tags $(BUILD_TAGS),interop -parallel 8 -timeout 15m -skip '^TestKafka$$' ./test/destinations
+	$(IN_MEMORY) $(TEST) -tags $(BUILD_TAGS),interop -parallel 8 -timeout 15m -skip '^TestKafka$$' ./test/destinations ./upstream/internal/postgres
 
 # Kafka's recipe, with three brokers, TLS and SCRAM. Needs a JDK and Maven.
 destinations-kafka:
@@ -302,6 +302,10 @@ bench-wan:
 # The same link to Kafka, beside Kafka's Java producer; $(ROUNDS) rounds. Needs a JDK, Maven and an idle machine.
 bench-kafka:
 	$(GO) test -tags $(BUILD_TAGS),interop -run '^$$' -bench Kafka -benchtime 1x -timeout 1h ./test/bench -rounds $(ROUNDS)
+
+# A backlog into PostgreSQL, beside COPY into the same table. Needs PostgreSQL and an idle machine.
+bench-postgres:
+	$(GO) test -tags $(BUILD_TAGS),interop -run '^$$' -bench PostgresBacklog -benchtime 3x -timeout 1h ./test/destinations
 
 # What a reading costs a gateway in link bytes, CPU time, flash and disk space, beside a NATS leaf node and a mosquitto bridge. Needs root,
 # iproute2, loop devices, mkfs.ext4, mosquitto and an idle machine. In a mount namespace of its own, even an interrupted run leaves no mount.

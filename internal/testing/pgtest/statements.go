@@ -57,6 +57,7 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 		c.endTransaction()
 	case is("SELECT set_config('lock_timeout'"):
 		c.lockTimeout = time.Duration(integer(p[0])) * time.Millisecond
+		return result{}.with(p[0], "", s.starts), nil
 	case is("SELECT system_identifier"):
 		return result{}.with(s.id), nil
 	case is("CREATE") && !onCursors:

@@ -21,6 +21,7 @@ auth_file = users.txt
 client_tls_sslmode = require
 client_tls_cert_file = cert.pem
 client_tls_key_file = key.pem
+server_tls_sslmode = require
 pool_mode = transaction
 default_pool_size = 2
 server_round_robin = 1

@@ -20,7 +20,8 @@ const inspectionInterval = time.Minute
 // positions is a copy of the edge's cursors. It only selects those that are worth opening, so a race between a read and a
 // commit costs a needless request, or delays a check until the next read.
 type positions struct {
-	current atomic.Bool // nothing has cast doubt on the last read
+	current atomic.Bool            // nothing has cast doubt on the last read
+	started atomic.Pointer[string] // when the server of the last transaction did
 	reading longlock.Attempt
 
 	mu    sync.Mutex
@@ -89,6 +90,13 @@ func (d *Driver) Questions() forward.Questions {
 func (d *Driver) suspectLoss() {
 	d.positions.current.Store(false)
 	d.AuditNow()
+}
+
+// noteStart suspects a loss if the server has another start time than before.
+func (d *Driver) noteStart(started string) {
+	if before := d.positions.started.Swap(&started); before != nil && *before != started {
+		d.suspectLoss()
+	}
 }
 
 // refresh reads the cursors unless their copy is current.

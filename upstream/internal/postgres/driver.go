@@ -86,7 +86,7 @@ func New(o Options) (*Driver, error) {
 		}
 		d.statement, d.createTable = fmt.Sprintf(insertRows, table.SQL()), fmt.Sprintf(createRows, table.SQL())
 	}
-	if d.pool, err = newPool(url, &o, d.suspectLoss); err != nil {
+	if d.pool, err = newPool(url, &o); err != nil {
 		return nil, err
 	}
 	d.cursors = newCursorTable(table.Schema)

@@ -27,7 +27,6 @@ type pool struct {
 	link     *link.Link
 	timeout  time.Duration
 	password atomic.Pointer[string]
-	broken   func() // follows a failure after which the database may be another
 	places   chan struct{}
 	conns    [maxConnections]conn
 
@@ -45,13 +44,13 @@ type conn struct {
 	lent   bool
 }
 
-func newPool(url pgtarget.URL, o *Options, broken func()) (*pool, error) {
+func newPool(url pgtarget.URL, o *Options) (*pool, error) {
 	config, err := loginConfig(url, o.TLS)
 	if err != nil {
 		return nil, err
 	}
 	p := &pool{
-		url: url, config: config, link: link.Wrap(o.Network, []string{url.Host}), timeout: o.Timeout, broken: broken,
+		url: url, config: config, link: link.Wrap(o.Network, []string{url.Host}), timeout: o.Timeout,
 		places: make(chan struct{}, maxConnections),
 	}
 	for i := range p.conns {

@@ -30,8 +30,10 @@ func text(values ...string) (parameters [][]byte) {
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }
 
 // setUp begins each transaction. Without a lock timeout, each attempt during a long lock would leave a waiting process
-// at the server. Without a synchronous commit, a crash there would lose acknowledged rows.
-const setUp = `SELECT set_config('lock_timeout',$1,true), CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit','on',true) END`
+// at the server. Without a synchronous commit, a crash there would lose acknowledged rows. The last value shows a restart
+// that a pooler hides.
+const setUp = `SELECT set_config('lock_timeout',$1,true), CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit','on',true) END, ` +
+	`pg_postmaster_start_time()`
 
 // transact runs commands as one transaction in one round trip. After a *serverError nothing is committed.
 // sent is false if the server has not got the request.
@@ -42,11 +44,15 @@ func (d *Driver) transact(ctx context.Context, commands ...command) (sent bool, 
 		return false, err
 	}
 	defer p.giveBack(c)
+	var state [][]string
 	// The explicit block keeps a procedure from committing the cursor without its rows.
-	all := []command{{sql: "BEGIN"}, {sql: setUp, parameters: text(decimal(min(p.timeout/2, time.Hour).Milliseconds()))}}
+	all := []command{{sql: "BEGIN"}, {sql: setUp, parameters: text(decimal(min(p.timeout/2, time.Hour).Milliseconds())), rows: &state}}
 	before, began := len(all), time.Now()
 	completed, size, err := c.run(ctx, append(append(all, commands...), command{sql: "COMMIT"}))
 	d.CountWire(size)
+	if len(state) == 1 && len(state[0]) == 3 {
+		d.noteStart(state[0][2])
+	}
 	if err == nil {
 		return true, nil
 	}
@@ -71,7 +77,7 @@ func (d *Driver) transact(ctx context.Context, commands ...command) (sent bool, 
 		<-c.session.CleanupDone()
 	}
 	p.closeIdle(0)
-	p.broken()
+	d.suspectLoss()
 	return true, err
 }
 

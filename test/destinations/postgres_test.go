@@ -1,0 +1,124 @@
+//go:build interop
+
+package destinations
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/test/harness/postgres"
+)
+
+func jsonReading(n int) string { return fmt.Sprintf(`{"n": %d, "celsius": 21.5}`, n) }
+
+// postgresRecipe returns the pages with a server, or with the pooler in front of it. Its user plant7 has no rights yet.
+func postgresRecipe(t *testing.T, pooled bool) (*recipe, *postgres.Server) {
+	t.Helper()
+	db := postgres.Start(t)
+	db.SQL(`CREATE USER plant7 PASSWORD '` + secret + `'`)
+	address := db.Address
+	if pooled {
+		address = db.StartPgBouncer("plant7", secret)
+	}
+	return newRecipe(t, "db.example.com/plant", address+"/postgres", "/etc/sluice/ca.pem", db.CA), db
+}
+
+func (s status) offlineFor(cause string) bool {
+	return slices.ContainsFunc(s.Health, func(p problem) bool { return p.Code == "upstream-offline" && strings.Contains(p.Cause, cause) })
+}
+
+func TestPostgres(t *testing.T) {
+	t.Parallel()
+	for name, pooled := range map[string]bool{"direct": false, "pgbouncer": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r, db := postgresRecipe(t, pooled)
+			if pooled {
+				db.SQL(r.find("(?s)```sql\n-- tables.sql\n(.*?)```"))
+			} else {
+				db.SQL(`GRANT CREATE ON SCHEMA public TO plant7`)
+			}
+			stored := func() []string { return db.SQL(`SELECT body->>'n' FROM readings`) }
+			e := r.startEdge("to-postgres.yaml", "--set", "sidecar.upstreams.central.backoff={min: 100ms, max: 200ms}", "--set", "sidecar.upstreams.central.batch.messages=20")
+			send := e.producer("readings", jsonReading)
+			count := e.outage(db, 1000, send)
+			awaitReadings(t, count, stored)
+			more := func(n int) { send(count, count+n); count += n }
+
+			// Both sides crash with batches in flight.
+			for round := range 4 {
+				more(5000)
+				fixture.Eventually(t, func() error {
+					if len(db.SQL(fmt.Sprint(`SELECT 1 FROM sluice_cursors HAVING sum(next) > `, count-5000))) == 0 {
+						return errors.New("the new readings have not begun to arrive")
+					}
+					return nil
+				})
+				if round%2 == 0 {
+					db.Crash()
+					db.Start()
+				} else {
+					e.Kill()
+					e.Start()
+				}
+			}
+			e.drain()
+			awaitReadings(t, count, stored)
+
+			// A replica that has fallen behind takes over, and is read-only at first.
+			restore := db.BackUp()
+			more(1000)
+			e.drain()
+			restore(true)
+			more(1)
+			e.awaitStatus(func(s status) bool { return s.offlineFor("read-only transaction") })
+			db.SQL(`SELECT pg_promote()`)
+			awaitReadings(t, count, stored)
+
+			// A backup is restored. Only another topic has traffic afterwards.
+			restore = db.BackUp()
+			more(1000)
+			awaitReadings(t, count, stored)
+			restore(false)
+			e.post("other", jsonReading(count))
+			awaitReadings(t, count+1, stored)
+
+			shown := e.Output() + string(get(t, e.url+"/v1/status"))
+			if strings.Contains(shown, secret) {
+				t.Errorf("the password is in:\n%s", shown)
+			}
+		})
+	}
+}
+
+func TestPostgresStatement(t *testing.T) {
+	t.Parallel()
+	r, db := postgresRecipe(t, false)
+	db.SQL(`GRANT CREATE ON SCHEMA public TO plant7; SET ROLE plant7; CREATE TABLE temperatures (time timestamptz, shop text, celsius real)`)
+	e := r.startEdge("statement.yaml")
+	e.post("readings", `{"celsius": "warm"}`, `{"celsius": 21.5}`, `{"celsius": 22}`)
+	e.awaitStatus(status.oneDeadLetter)
+	if rows := db.SQL(`SELECT celsius FROM temperatures WHERE time > now() - interval '1 hour' AND shop <> '' ORDER BY 1`); !slices.Equal(rows, []string{"21.5", "22"}) {
+		t.Errorf("rows: %q", rows)
+	}
+}
+
+func TestPasswordInADatabaseURLIsNotShown(t *testing.T) {
+	t.Parallel()
+	db := postgres.Start(t)
+	r := newRecipe(t)
+	r.text = fmt.Sprintf("```yaml\n# url.yaml\n{roles: [sidecar], sidecar: {upstreams: {central: {url: 'postgres://plant7:%s@%s', table: t}}}}\n```", secret, db.Address)
+	e := r.startEdge("url.yaml")
+	e.post("readings", "1")
+	e.awaitStatus(func(s status) bool { return s.offlineFor("password authentication failed") })
+	shown := run(t, harness.Binary(), "config", "show", "-c", r.dir+"/url.yaml") + run(t, harness.Binary(), "upstream", "list", "--data", e.data) +
+		string(get(t, e.url+"/v1/status")) + e.Output()
+	if strings.Contains(shown, secret) || !strings.Contains(shown, "@"+db.Address) {
+		t.Errorf("want the URL without its password in:\n%s", shown)
+	}
+}

@@ -1,0 +1,141 @@
+//go:build interop
+
+package postgres
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	pg "github.com/sluicemq/sluice/test/harness/postgres"
+)
+
+func TestSendersCreateTheTablesTogether(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	s.SQL(`CREATE SCHEMA "Plant"`)
+	var senders sync.WaitGroup
+	for queue := range 8 {
+		d := startOn(t, s, "Plant.user", "")
+		senders.Go(func() {
+			if _, err := d.Send(t.Context(), forwardtest.Orders(queue, readings(0, 10))); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	senders.Wait()
+	requireEqual(t, s.SQL(`SELECT count(*), (SELECT sum(next) FROM "Plant".sluice_cursors) FROM "Plant".user`), "80|80")
+}
+
+func TestOldMasterAddsNoRow(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	old, successor, ms := startOn(t, s, "readings", ""), startOn(t, s, "readings", ""), readings(0, 30)
+	forwardtest.SendAll(t, old, ms[:10])
+	forwardtest.SendAll(t, successor, ms[:10]) // only takes the cursor
+	if r := old.Start(t.Context(), forwardtest.Orders(0, ms[10:20])).Wait(); !errors.Is(r.Err, forward.ErrFenced) {
+		t.Errorf("%+v", r)
+	}
+	requireEqual(t, s.SQL(`SELECT count(*) FROM readings`), "10")
+	forwardtest.SendAll(t, successor, ms[10:20])
+	forwardtest.SendAll(t, old, ms[10:])
+	requireEqual(t, s.SQL(`SELECT count(*), count(DISTINCT id) FROM readings`), "30|30")
+}
+
+// holdCursor leaves a session in the middle of a request that has locked the cursor.
+func holdCursor(t *testing.T, s *pg.Server, application string) *pgconn.PgConn {
+	t.Helper()
+	conn, err := pgconn.Connect(t.Context(), s.URL()+"&application_name="+application)
+	fixture.Must(t, err)
+	t.Cleanup(func() { _ = conn.Conn().Close() })
+	for _, m := range []pgproto3.FrontendMessage{&pgproto3.Parse{Query: `UPDATE sluice_cursors SET next = 999`}, &pgproto3.Bind{}, &pgproto3.Execute{}} {
+		conn.Frontend().Send(m)
+	}
+	fixture.Must(t, conn.Frontend().Flush())
+	fixture.Eventually(t, func() error {
+		if len(s.SQL(fmt.Sprint(`SELECT 1 FROM sluice_cursors, pg_stat_activity WHERE xmax = backend_xid AND pid = `, conn.PID()))) == 0 {
+			return errors.New("the cursor is not locked")
+		}
+		return nil
+	})
+	return conn
+}
+
+func TestOnlyASendersOwnSessionIsEvicted(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	forwardtest.SendAll(t, startOn(t, s, "readings", ""), readings(0, 10))
+	d := start(t, new(forwardtest.NoteStore), Options{URL: s.URL(), Table: "readings", Timeout: 6 * time.Second})
+
+	operator := holdCursor(t, s, "psql")
+	if cause := outage(t, d, readings(0, 20)); !strings.Contains(cause, "lock timeout") {
+		t.Error(cause)
+	}
+	fixture.Must(t, operator.Conn().Close())
+	holdCursor(t, s, "sluice")
+	forwardtest.SendAll(t, d, readings(0, 20))
+	requireEqual(t, s.SQL(`SELECT count(*), count(DISTINCT id) FROM readings`), "20|20")
+}
+
+func TestAcknowledgedRowsSurviveACrash(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t, "synchronous_commit=off", "wal_writer_delay=10s")
+	forwardtest.SendAll(t, startOn(t, s, "readings", ""), readings(0, 10))
+	s.Crash()
+	s.Start()
+	requireEqual(t, s.SQL(`SELECT count(*) FROM readings`), "10")
+}
+
+func TestLogins(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	s.SQL(`CREATE USER shop PASSWORD 'right-secret'; CREATE USER plain PASSWORD 'right-secret'`)
+	s.SQL(`DO $$ BEGIN EXECUTE format('COPY (VALUES (%L), (%L), (%L)) TO %L', 'host all postgres all trust', 'host all plain all password',
+		'hostssl all all all scram-sha-256', current_setting('hba_file')); END $$`)
+	s.Stop()
+	s.Start()
+	pooler := s.StartPgBouncer("shop", "right-secret")
+	authority, err := os.ReadFile(s.CA)
+	fixture.Must(t, err)
+	trusting := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
+	trusting.RootCAs.AppendCertsFromPEM(authority)
+
+	for _, c := range []struct {
+		login, address, query string
+		tls                   *tls.Config
+		want                  string
+	}{
+		{"shop:right-secret", s.Address, "", trusting, ""},
+		{"shop:right-secret", pooler, "", trusting, ""},
+		{"shop:wrong-secret", s.Address, "", trusting, "password authentication failed"},
+		{"shop:wrong-secret", pooler, "", trusting, "authentication failed"},
+		{"shop:right-secret", s.Address, "", nil, "no encryption"},
+		{"shop:right-secret", s.Address, "?sslmode=require", nil, "unknown authority"},
+		{"plain:right-secret", s.Address, "", nil, "in clear text"},
+		{"plain:right-secret", s.Address, "?sslmode=disable", nil, ""},
+	} {
+		d := start(t, new(forwardtest.NoteStore), Options{URL: "postgres://" + c.login + "@" + c.address + "/postgres" + c.query, Table: "readings", TLS: c.tls})
+		err := d.Features().Probe(t.Context())
+		rejectedAt, _ := d.pool.link.Rejections()
+		if text := fmt.Sprint(err); (err == nil) != (c.want == "") || !strings.Contains(text, c.want) || strings.Contains(text, "-secret") || rejectedAt.IsZero() != (err == nil) {
+			t.Errorf("%+v: got %v, rejected at %v", c, err, rejectedAt)
+		}
+		if strings.Contains(c.login, "wrong") {
+			d.Features().UseSecret("right-secret")
+			d.pool.link.RetryNow()
+			fixture.Must(t, d.Features().Probe(t.Context()))
+		}
+	}
+}
