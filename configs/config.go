@@ -490,9 +490,9 @@ type Upstream struct {
 // takes messages one by one, and the pause between two batches is all that a limit costs there.
 type Batch struct {
 	// Messages per batch.
-	Messages int64 `koanf:"messages" default:"1024" default_nats:"4096" default_kafka:"16384" default_postgres:"4096" range:"1,65536" reload:"live"`
+	Messages int64 `koanf:"messages" default:"1024" default_nats:"4096" default_kafka:"16384" default_postgres:"16384" range:"1,65536" reload:"live"`
 	// Bytes per batch and per request: 4KiB to 4MiB.
-	Bytes Size `koanf:"bytes" default:"1MiB" default_nats:"4MiB" default_kafka:"4MiB"`
+	Bytes Size `koanf:"bytes" default:"1MiB" default_nats:"4MiB" default_kafka:"4MiB" default_postgres:"4MiB"`
 }
 
 // Backoff is the exponential delay, with full jitter, between attempts at an upstream that

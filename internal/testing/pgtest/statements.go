@@ -70,7 +70,7 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 	case onCursors, !s.hasTable:
 		return fail("42P01", "relation does not exist")
 	case rows != nil:
-		c.rows = rows
+		c.rows = append(c.rows, rows...)
 	default:
 		s.t.Errorf("unknown statement: %s", sql)
 	}
@@ -123,7 +123,7 @@ func decodeRows(arrays []string) (rows []Row) {
 	for i, name := range decodeArray(arrays[topic]) {
 		row := Row{Topic: string(name), Body: rawBodies[i], Stored: time.Now()}
 		if bodies[i] != nil {
-			row.Body = bodies[i][1:] // after the version of jsonb's format
+			row.Body = bodies[i]
 		}
 		rows = append(rows, row)
 	}

@@ -1,11 +1,13 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/pgtest"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -81,13 +84,13 @@ func simulate(t *testing.T, test func(t *testing.T, s *pgtest.Server, d *Driver,
 	})
 }
 
-func requireReadings(t *testing.T, s *pgtest.Server, count int) {
+func requireRows(t *testing.T, s *pgtest.Server, want []message.Message) {
 	t.Helper()
 	var bodies []string
 	for _, row := range s.Rows() {
 		bodies = append(bodies, string(row.Body))
 	}
-	requireEqual(t, bodies, forwardtest.Bodies(readings(0, count))...)
+	requireEqual(t, bodies, forwardtest.Bodies(want)...)
 }
 
 func TestRequestThatIsCutOffBlocksNoCursor(t *testing.T) {
@@ -98,7 +101,23 @@ func TestRequestThatIsCutOffBlocksNoCursor(t *testing.T) {
 		if waited := time.Since(began); waited != d.pool.timeout/2 {
 			t.Errorf("waited for %v, want one lock timeout", waited)
 		}
-		requireReadings(t, s, 20)
+		requireRows(t, s, readings(0, 20))
+	})
+}
+
+func TestLargeBatchKeepsItsOrderAroundRejectedMessages(t *testing.T) {
+	simulate(t, func(t *testing.T, s *pgtest.Server, d *Driver, _ *cuttingNetwork) {
+		const refused, undecodable, end = 100, maxRequestRows + 500, 3 * maxRequestRows
+		ms := readings(0, end)
+		ms[undecodable].SysFlag |= message.Compressed
+		s.SetHook(func(_ string, rows []pgtest.Row) string {
+			if slices.ContainsFunc(rows, func(r pgtest.Row) bool { return bytes.Equal(r.Body, ms[refused].Body) }) {
+				return checkViolation
+			}
+			return ""
+		})
+		requireEqual(t, deliver(t, d, ms), refused, undecodable)
+		requireRows(t, s, slices.Concat(ms[:refused], ms[refused+1:undecodable], ms[undecodable+1:]))
 	})
 }
 
@@ -111,7 +130,7 @@ func TestDeposedMasterSendsNothing(t *testing.T) {
 		if cause := outage(t, d, readings(10, 20)); !strings.Contains(cause, "deposed") {
 			t.Error(cause)
 		}
-		requireReadings(t, s, 10)
+		requireRows(t, s, readings(0, 10))
 	})
 }
 

@@ -10,7 +10,7 @@ import (
 type encoder interface {
 	add(r *row)
 	size() int
-	command(sql string) command
+	commands(sql string) []command
 }
 
 // The statements for Options.Table, whose name is their operand.
@@ -18,65 +18,80 @@ const (
 	createRows = `CREATE TABLE IF NOT EXISTS %s (time timestamptz NOT NULL, origin text NOT NULL, topic text NOT NULL, ordering_key text, ` +
 		`id text NOT NULL, body jsonb, raw_body bytea, properties jsonb)`
 	insertRows = `INSERT INTO %s (time,origin,topic,ordering_key,id,body,raw_body,properties) ` +
-		`SELECT unnest($1),unnest($2),unnest($3),unnest($4),unnest($5),unnest($6),unnest($7),unnest($8)`
+		`SELECT unnest($1),unnest($2),unnest($3),unnest($4),unnest($5),unnest($6)::jsonb,unnest($7),unnest($8)::jsonb`
 )
 
 var columnNames = []string{"time", "origin", "topic", "ordering_key", "id", "body", "raw_body", "properties"}
 
-// A dataType has the object ids of a built-in type and of its array.
-type dataType struct{ element, array uint32 }
+// The object ids of built-in types.
+const (
+	timeType, textType, byteaType, jsonbType = 1184, 25, 17, 3802
+	timeArray, textArray, byteaArray         = 1185, 1009, 1001
+)
 
+// JSON goes as text, so that the server converts one row at a time and reuses that memory.
 var (
-	timeType, textType, jsonbType, byteaType = dataType{1184, 1185}, dataType{25, 1009}, dataType{3802, 3807}, dataType{17, 1001}
-
-	columnTypes = [...]dataType{timeType, textType, textType, textType, textType, jsonbType, byteaType, jsonbType}
+	elementTypes = [...]uint32{timeType, textType, textType, textType, textType, textType, byteaType, textType}
+	arrayTypes   = [...]uint32{timeArray, textArray, textArray, textArray, textArray, textArray, byteaArray, textArray}
 )
 
 const (
 	jsonbVersion = 1            // begins the binary format of jsonb, which is otherwise its text
 	epochMillis  = 946684800000 // timestamptz counts microseconds from the year 2000
 	headerBytes  = 20           // of an array with one dimension
+	// partBytes ends the rows of one INSERT. For larger arrays the server gets new memory from the kernel each time.
+	partBytes = 32 << 10
 )
 
-// columnArrays has an array for each column, in binary format, which the server takes about as fast as COPY.
+// columnArrays has the parameters of insertRows: an array for each column, in binary format.
 type columnArrays struct {
-	arrays      [len(columnTypes)][]byte
-	rows, bytes int
+	parts [][][]byte
+	bytes int
+
+	// Of the next part.
+	arrays        [len(arrayTypes)][]byte
+	rows, beganAt int
 }
 
 func (c *columnArrays) add(r *row) {
 	var micros [8]byte
 	binary.BigEndian.PutUint64(micros[:], uint64((r.time-epochMillis)*1000))
 	for i, value := range [...][]byte{micros[:], r.origin, r.topic, r.orderingKey, r.id, r.body, r.rawBody, r.properties} {
-		array := c.arrays[i]
-		if array == nil {
-			array = make([]byte, headerBytes, 256)
+		length := int32(len(value))
+		if value == nil {
+			length = -1
 		}
-		switch {
-		case value == nil:
-			array = append(array, 0xff, 0xff, 0xff, 0xff)
-		case columnTypes[i] == jsonbType:
-			array = append(binary.BigEndian.AppendUint32(array, uint32(1+len(value))), jsonbVersion)
-		default:
-			array = binary.BigEndian.AppendUint32(array, uint32(len(value)))
-		}
-		c.arrays[i], c.bytes = append(array, value...), c.bytes+4+len(value)
+		c.arrays[i] = append(binary.BigEndian.AppendUint32(c.arrays[i], uint32(length)), value...)
+		c.bytes += 4 + len(value)
 	}
-	c.rows++
+	if c.rows++; c.bytes-c.beganAt >= partBytes {
+		c.endPart()
+	}
+}
+
+func (c *columnArrays) endPart() {
+	const dimensions, mayHaveNulls, lowerBound = 1, 1, 1
+	part := make([][]byte, len(c.arrays))
+	for i, elements := range c.arrays {
+		array := make([]byte, 0, headerBytes+len(elements))
+		for _, field := range [...]uint32{dimensions, mayHaveNulls, elementTypes[i], uint32(c.rows), lowerBound} {
+			array = binary.BigEndian.AppendUint32(array, field)
+		}
+		part[i], c.arrays[i] = append(array, elements...), elements[:0]
+	}
+	c.parts, c.rows, c.beganAt = append(c.parts, part), 0, c.bytes
 }
 
 func (c *columnArrays) size() int { return c.bytes }
 
-func (c *columnArrays) command(sql string) command {
-	const dimensions, mayHaveNulls, lowerBound = 1, 1, 1
-	store := command{sql: sql, parameters: c.arrays[:]}
-	for i, array := range c.arrays {
-		for field, value := range [...]uint32{dimensions, mayHaveNulls, columnTypes[i].element, uint32(c.rows), lowerBound} {
-			binary.BigEndian.PutUint32(array[4*field:], value)
-		}
-		store.types = append(store.types, columnTypes[i].array)
+func (c *columnArrays) commands(sql string) (list []command) {
+	if c.rows > 0 {
+		c.endPart()
 	}
-	return store
+	for _, part := range c.parts {
+		list = append(list, command{sql: sql, parameters: part, types: arrayTypes[:]})
+	}
+	return list
 }
 
 // A jsonArray is the parameter of Options.Statement. It has an object for each row, without the members that are NULL.
@@ -107,6 +122,6 @@ func (a *jsonArray) add(r *row) {
 
 func (a *jsonArray) size() int { return len(a.text) }
 
-func (a *jsonArray) command(sql string) command {
-	return command{sql: sql, parameters: [][]byte{append(a.text, ']')}, types: []uint32{jsonbType.element}}
+func (a *jsonArray) commands(sql string) []command {
+	return []command{{sql: sql, parameters: [][]byte{append(a.text, ']')}, types: []uint32{jsonbType}}}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/pgtarget"
@@ -12,19 +13,24 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// maxRequestBytes ends a request, whose bodies may have been compressed in the spool.
-const maxRequestBytes = 8 << 20
+const (
+	// maxRequestRows divides a large batch, so that the sender encodes one part while the server stores another.
+	maxRequestRows = 2048
+	// maxRequestBytes ends a request, whose bodies may have been compressed in the spool.
+	maxRequestBytes = 8 << 20
+)
 
 // A publisher sends one batch of the core.
 type publisher struct {
 	d        *Driver
 	ctx      context.Context
 	transfer *forward.Transfer
+	ahead    encoded // the next request, unless the last one has failed
 }
 
 // Open implements forward.Driver.
 func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publisher {
-	return &publisher{d, ctx, t}
+	return &publisher{d: d, ctx: ctx, transfer: t}
 }
 
 func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
@@ -42,37 +48,61 @@ func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
 	return forward.Caps{Dedup: forward.DedupCursor}, nil
 }
 
-// Prepare makes rows of the messages up to the first that cannot join them.
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
+	e := p.ahead
+	if p.ahead = (encoded{}); len(e.messages) == 0 || &e.messages[0] != &ms[0] || len(e.messages) > len(ms) {
+		e = p.encode(ms)
+	}
+	if n := len(e.messages); n > 0 {
+		return &request{publisher: p, encoded: e, slots: slots[:n], rest: ms[n:]}, nil
+	}
+	return nil, e.rejection
+}
+
+// encoded is the rows of one request.
+type encoded struct {
+	messages  []message.Message
+	store     []command
+	rejection error // of the next message, or nil
+}
+
+// encode makes rows of the messages up to the first that cannot join them.
+func (p *publisher) encode(ms []message.Message) (e encoded) {
+	ms = ms[:min(len(ms), maxRequestRows)]
 	var rows encoder = new(jsonArray)
 	if p.d.ownsTable() {
 		rows = new(columnArrays)
 	}
 	r, edge, n := new(row), []byte(p.d.Ledger().Edge()), 0
 	for ; n < len(ms) && rows.size() < maxRequestBytes; n++ {
-		if err := r.fill(p.transfer, &ms[n], edge); err != nil && n == 0 {
-			return nil, err
-		} else if err != nil {
+		if e.rejection = r.fill(p.transfer, &ms[n], edge); e.rejection != nil {
 			break
 		}
 		rows.add(r)
 	}
-	last := &ms[n-1]
-	return &request{publisher: p, slots: slots[:n], store: rows.command(p.d.statement), next: last.QueueOffset + 1, fingerprint: cargo.Fingerprint(last)}, nil
+	if n > 0 {
+		e.messages, e.store = ms[:n], rows.commands(p.d.statement)
+	}
+	return e
 }
 
-func (p *publisher) Close() {}
+func (p *publisher) Close() { p.ahead = encoded{} }
 
 // A request is one transaction with rows and their cursor.
 type request struct {
 	*publisher
-	slots             []forward.Slot
-	store             command
-	next, fingerprint int64 // of the cursor after it
-	err               error
+	encoded
+	slots []forward.Slot
+	rest  []message.Message // of the batch
+	err   error
 }
 
 func (r *request) Send() (n int, err error) {
+	if len(r.rest) > 0 {
+		var encoding sync.WaitGroup
+		encoding.Go(func() { r.ahead = r.encode(r.rest) })
+		defer encoding.Wait()
+	}
 	err = r.commit()
 	if hasCode(err, undefinedTable) && r.d.ownsTable() {
 		err = r.d.createAndRetry(r.ctx, r.d.createTable, r.commit)
@@ -84,18 +114,19 @@ func (r *request) Send() (n int, err error) {
 // commit runs the transaction, and gives the slots its outcome.
 func (r *request) commit() error {
 	d, st := r.d, r.transfer.State
-	source := d.Ledger().SourceName(&st.Note)
+	source, last := d.Ledger().SourceName(&st.Note), &r.messages[len(r.messages)-1]
+	next := last.QueueOffset + 1
 	advance := command{
 		sql:        d.cursors.advance,
-		parameters: text(d.Ledger().Edge(), source, decimal(st.Ticket), decimal(st.Next), decimal(r.next), decimal(r.fingerprint)),
+		parameters: text(d.Ledger().Edge(), source, decimal(st.Ticket), decimal(st.Next), decimal(next), decimal(cargo.Fingerprint(last))),
 	}
-	sent, err := d.transact(r.ctx, advance, r.store)
+	sent, err := d.transact(r.ctx, append([]command{advance}, r.store...)...)
 	response, aborted := errors.AsType[*serverError](err)
 	switch {
 	case err == nil:
 		forward.Mark(r.slots, forward.Stored)
-		st.Next = r.next
-		d.positions.record(source, r.next)
+		st.Next = next
+		d.positions.record(source, next)
 		return nil
 	case !aborted:
 		if sent {

@@ -45,7 +45,7 @@ func FuzzRowIsValidJSON(f *testing.F) {
 		var array jsonArray
 		array.add(&r)
 		array.add(&r)
-		parameter := array.command("").parameters[0][1:]
+		parameter := array.commands("")[0].parameters[0][1:]
 		var rows []struct {
 			ID   string
 			Body json.RawMessage

@@ -85,13 +85,17 @@ func (d *Driver) transact(ctx context.Context, commands ...command) (sent bool, 
 func (c *conn) run(ctx context.Context, commands []command) (completed, size int, err error) {
 	const framing, binaryFormat = 40, 1
 	var batch pgconn.Batch
-	for _, command := range commands {
+	for i, command := range commands {
 		var formats []int16
 		if command.types != nil {
 			formats = []int16{binaryFormat}
 		}
-		batch.ExecParams(command.sql, command.parameters, command.types, formats, nil)
-		size += framing + len(command.sql)
+		if size += framing; i > 0 && command.sql == commands[i-1].sql {
+			batch.ExecPrepared("", command.parameters, formats, nil) // the unnamed statement is that of the last command
+		} else {
+			batch.ExecParams(command.sql, command.parameters, command.types, formats, nil)
+			size += len(command.sql)
+		}
 		for _, parameter := range command.parameters {
 			size += len(parameter)
 		}
