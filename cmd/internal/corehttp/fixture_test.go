@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -48,11 +49,13 @@ type core struct {
 type network struct {
 	*memnet.Network
 	lost atomic.Value // string
+	toB  atomic.Int64 // open connections to broker-b
 }
 
 type lossyConn struct {
 	net.Conn
-	loses func() bool
+	loses  func() bool
+	closed func()
 }
 
 func (n *network) Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -60,7 +63,17 @@ func (n *network) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return lossyConn{conn, func() bool { return n.lost.Load() == address }}, nil
+	closed := func() {}
+	if address == brokerB {
+		n.toB.Add(1)
+		closed = sync.OnceFunc(func() { n.toB.Add(-1) })
+	}
+	return lossyConn{conn, func() bool { return n.lost.Load() == address }, closed}, nil
+}
+
+func (c lossyConn) Close() error {
+	c.closed()
+	return c.Conn.Close()
 }
 
 func (c lossyConn) Write(p []byte) (int, error) {
