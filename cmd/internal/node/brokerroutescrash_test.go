@@ -1,0 +1,73 @@
+package node_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"regexp"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/spool/segment/faultfs"
+)
+
+// recordsDeletion matches the files that change when a broker deletes a segment, and when its route records that.
+var recordsDeletion = regexp.MustCompile(`/broker/(checkpoint|spare|streams\.json|cursors\.)`)
+
+func TestPowerCutLeavesEachMessageOfABrokersRouteOrItsGap(t *testing.T) {
+	small := []string{"broker.store.segment=128KiB", "broker.store.max_bytes=384KiB", "broker.max_message=16KiB"}
+	bodies, numbers := padded(0, 190)
+	var images []string
+	parent := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		disk, err := faultfs.New(dir)
+		must(t, err)
+		core := newRoutingCore(t, append(small, "data="+dir)...)
+		core.options.FS = disk
+		core.kafka.Stop()
+		core.start(kafkaRoute(core.kafka)).send("demo", bodies[:90]...)
+		var mu sync.Mutex
+		disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
+			if (op.Kind == faultfs.Sync || op.Kind == faultfs.SyncDir) && recordsDeletion.MatchString(op.Name) {
+				mu.Lock()
+				defer mu.Unlock()
+				images = append(images, filepath.Join(parent, fmt.Sprint(len(images))))
+				if err := disk.Crash(rand.New(rand.NewPCG(uint64(len(images)), 1)), images[len(images)-1]); err != nil {
+					t.Error(err)
+				}
+			}
+			return nil
+		})
+		core.send("demo", bodies[90:150]...)
+		core.send("demo", bodies[150:]...)
+		disk.SetHook(nil)
+	})
+	if len(images) < 8 {
+		t.Fatalf("only %d steps were seen", len(images))
+	}
+	for _, image := range fixture.Sample(images, 3) {
+		synctest.Test(t, func(t *testing.T) {
+			core := newRoutingCore(t, append(small, "data="+image)...)
+			core.start(kafkaRoute(core.kafka))
+			time.Sleep(time.Minute)
+			var gaps streams.Gaps
+			core.controlJSON("GET", "/v1/gaps", &gaps)
+			var lost int
+			for _, g := range gaps.Gaps {
+				if g.Topic == "demo" {
+					lost += int(g.Count)
+				}
+			}
+			arrived := len(valuesAt(core.kafka, "demo"))
+			if lost+arrived < 90 || lost+arrived > len(numbers) {
+				t.Fatalf("image %s: %d messages have arrived, and %d count as lost", filepath.Base(image), arrived, lost)
+			}
+			core.expectAtKafka(numbers[lost : lost+arrived]...)
+		})
+	}
+}
