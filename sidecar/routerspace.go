@@ -92,7 +92,7 @@ func (w *spaceWatch) measure() {
 	var risks health.List
 	for _, name := range slices.Sorted(maps.Keys(oldest)) {
 		if kept := w.spool.RecordBytes(oldest[name], end); capacity > 0 && kept > capacity/riskDivisor {
-			risks.Addf(backlogAtRisk, name, "the backlog for upstream %s keeps %s of the %s that the broker's store can hold", name, units.Size(kept), units.Size(capacity))
+			risks.Addf(backlogAtRisk, name, "the backlog for upstream %s keeps %s, and the broker's store can hold about %s", name, units.Size(kept), units.Size(capacity))
 		}
 	}
 	w.risks.Store(&risks)

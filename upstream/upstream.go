@@ -141,6 +141,10 @@ type Range struct {
 	Unreceived Unreceived `json:"unreceived,omitzero"`
 }
 
+// Messages returns how many the range has. For a loss on a track that numbers its messages itself, such as that of
+// replayed dead letters, it returns the lower bound 1.
+func (r Range) Messages() int64 { return new(r.core()).Messages() }
+
 // Unreceived describes the messages of a Range that the upstream has dropped for lack of a subscriber.
 type Unreceived struct {
 	Messages int64  `json:"messages"`

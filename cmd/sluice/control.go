@@ -69,7 +69,7 @@ func (f *controlFlags) call(ctx context.Context, method, path string, in, out an
 		return usageError{err}
 	}
 	if isNotServed(err) && f.lacksSidecar(ctx) {
-		return errors.New("this command needs a sidecar or a broker with routes, and the process has neither; at a core, name an edge with --edge ID")
+		return errors.New("this command needs a sidecar or a broker's master with routes, and the process has neither; at a core, name an edge with --edge ID")
 	}
 	return err
 }

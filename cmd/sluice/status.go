@@ -85,7 +85,7 @@ func (s *statusCommand) run(ctx context.Context, w io.Writer) error {
 			break
 		}
 		if err == nil && s.drain && r.Forwarding() == nil {
-			return usagef("--until-drained needs a sidecar or a broker's master with routes, and this process has neither")
+			return usagef("--until-drained needs a sidecar or a broker's master with routes, and this process has neither; in a replicated group, run it at the master")
 		}
 		if err := s.show(w, r, err); err != nil {
 			return err

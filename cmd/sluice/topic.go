@@ -84,7 +84,7 @@ func newTopicDelete(s streams) *cobra.Command {
 		Use:   "delete TOPIC",
 		Short: "Delete a topic and its messages",
 		Long: `Delete a topic and its messages on the master brokers, and its route on the name servers.
-On a sidecar this also deletes the messages that have not been forwarded yet.`,
+This also deletes the messages that the routes of a sidecar or a broker have not forwarded yet.`,
 		Example: "  sluice topic delete orders",
 		Args:    topicArgument,
 	}
@@ -101,7 +101,7 @@ On a sidecar this also deletes the messages that have not been forwarded yet.`,
 		})
 		warnReordering(ctx, cmd.ErrOrStderr(), c, args[0], plans, "")
 		place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
-		question := fmt.Sprintf("Delete topic %s and all its messages at %s? A sidecar also loses those that it has not forwarded.", args[0], place)
+		question := fmt.Sprintf("Delete topic %s and all its messages at %s? That includes those that its routes have not forwarded.", args[0], place)
 		if err := user.confirm(question); err != nil {
 			return err
 		}

@@ -288,11 +288,11 @@ func (s *Set) dropLanes(old *plan, rollBack bool) {
 		inBroker := s.o.InBroker != "" // whose topics need no route
 		switch r, othersForward := s.releaseOf(l.upstream), len(s.Readers(l.topic)) > 0 || inBroker; {
 		case r.how == discarded:
-			s.retiring[l] = r
+			s.retireLater(l, r)
 		case rollBack && added && (othersForward || forward.Implicit(l.topic)):
 			undone[l.upstream] = append(undone[l.upstream], cursors...)
 		case forward.Implicit(l.topic), backlog == 0 && othersForward, r.how == drained && inBroker:
-			s.retiring[l] = release{how: drained, when: time.Now().Add(graceTime)}
+			s.retireLater(l, release{how: drained, when: time.Now().Add(graceTime)})
 		}
 	}
 	for name, cursors := range undone {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/delivery/lanerule"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -132,7 +133,7 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *timestamps.View, s *Set) (err error) {
 	b.out = append(b.out, *m)
 	m = &b.out[len(b.out)-1]
-	corrections.Correct(m)
+	corrections.Correct(m, s.o.InBroker != "" && len(origin.Of(m.Properties)) > 0)
 	if t != nil {
 		if b.room, err = t.Apply(b.room, m); err != nil {
 			b.out = b.out[:len(b.out)-1]

@@ -265,7 +265,7 @@ func TestAFailedHandoverLeavesAnOrphanAndSendsNothingOld(t *testing.T) {
 		s.put("t", "", 1)
 		s.drained()
 		s.core.wantSent(11)
-		s.wantOrphans("[{core t 1}]")
+		s.wantOrphans("[{core t 0}]") // it was drained, so the later message is not owed to it
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
@@ -42,6 +43,8 @@ type site struct {
 	reading  func(reader) reader
 	segment  int  // bytes; a message may have a quarter
 	unpacked bool // each queue has its own files
+	clock    *clock.Clock
+	brokerID string
 	core     *far
 	letters  *deadletters.Store
 	stop     func()
@@ -90,7 +93,7 @@ func (s *site) must(err error) {
 
 func (s *site) start() {
 	sp, err := spool.Open(spool.Options{Dir: s.dir, FS: s.fs, SegmentBytes: int64(s.segment), MaxMessageBytes: s.segment / 4,
-		KeepUnread: true, PackQueues: !s.unpacked, MaxAge: time.Hour})
+		KeepUnread: true, PackQueues: !s.unpacked, MaxAge: time.Hour, Clock: s.clock})
 	s.must(err)
 	log, policies := slog.New(slog.DiscardHandler), maps.Clone(s.policies)
 	s.letters, err = deadletters.Open(deadletters.Options{Dir: filepath.Join(s.dir, "letters"), FS: s.fs, Logger: log, Cursors: sp.Cursors,
@@ -100,7 +103,7 @@ func (s *site) start() {
 		Expendable: func(string) bool { return false }})
 	s.must(err)
 	s.Set, err = New(Options{Settings: s.settings, Dir: filepath.Join(s.dir, "lanes"), FS: s.fs, Streams: s, Letters: s.letters,
-		Accepted: func() int64 { return 0 }, Logger: log, Policy: func(topic string) *streams.Policy {
+		InBroker: s.brokerID, Accepted: func() int64 { return 0 }, Logger: log, Policy: func(topic string) *streams.Policy {
 			p := policies[topic].WithDefaults(1 << 30)
 			p.Name, p.OrderingKey = topic, "k"
 			return &p

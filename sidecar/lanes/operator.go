@@ -94,7 +94,7 @@ func (s *Set) Transfer(from, to string) (messages int64, err error) {
 	}
 	delete(s.releases, from)
 	delete(s.releases, to)
-	maps.DeleteFunc(s.retiring, func(key laneKey, _ release) bool { return key.upstream == to })
+	s.forgetRetiring(func(key laneKey, _ release) bool { return key.upstream == to })
 	if err := s.o.Letters.Transfer(from, to); err != nil || orphans.cursors == nil {
 		return messages, err
 	}

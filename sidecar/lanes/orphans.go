@@ -89,6 +89,34 @@ func (s *Set) releaseOf(name string) release {
 	return release{}
 }
 
+// retireLater has the cursors of a former lane removed at the time of r. It is called with operating held.
+func (s *Set) retireLater(key laneKey, r release) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retiring[key] = r
+}
+
+// forgetRetiring is called with operating held.
+func (s *Set) forgetRetiring(chosen func(laneKey, release) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.retiring, chosen)
+}
+
+// reportedOrphans returns the orphans under a plan. Those of a drained route have no backlog: they only wait for a
+// roll-back, and the messages that have come since are not owed to their upstream.
+func (s *Set) reportedOrphans(p *plan) []Orphan {
+	list := s.orphans(func(name, topic string) bool { return !p.rules.join(name, topic) })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, o := range list {
+		if s.retiring[laneKey{o.Upstream, o.Topic}].how == drained {
+			list[i].Backlog = 0
+		}
+	}
+	return list
+}
+
 // retire removes the cursors of the former lanes that are due, and returns when it must run again.
 func (s *Set) retire(ctx context.Context) time.Duration {
 	s.operating.Lock()
@@ -110,7 +138,7 @@ func (s *Set) retire(ctx context.Context) time.Duration {
 		}
 		due[c.Name()] = append(due[c.Name()], c)
 	}
-	maps.DeleteFunc(s.retiring, func(_ laneKey, r release) bool { return !now.Before(r.when) })
+	s.forgetRetiring(func(_ laneKey, r release) bool { return !now.Before(r.when) })
 	for name, cursors := range due {
 		_ = s.removeOrphans(name, cursors) // the spool reports it, and tries on
 	}

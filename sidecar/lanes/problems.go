@@ -138,9 +138,10 @@ func (s *scheduler) problems() (found health.List) {
 func possibleLoss(name string, ranges []forward.Range, unreplayable int64) health.List {
 	var messages int64
 	var first *forward.Range
+	countable := true
 	for i := range ranges {
 		if r := &ranges[i]; r.Unresolved {
-			messages, first = messages+r.To-r.From, cmp.Or(first, r)
+			messages, first, countable = messages+r.Messages(), cmp.Or(first, r), countable && r.Countable()
 		}
 	}
 	if first == nil {
@@ -156,6 +157,9 @@ func possibleLoss(name string, ranges []forward.Range, unreplayable int64) healt
 	noun := "messages"
 	if messages == 1 {
 		noun = "message"
+	}
+	if !countable {
+		noun += " or more, including some that were sent out of turn, such as replayed dead letters"
 	}
 	return health.List{upstreamLoss.Problemf(name,
 		"upstream %s may have lost %d %s, the first in topic %s (%s); %s", name, messages, noun, first.Source.Topic, first.Cause, advice)}

@@ -19,3 +19,12 @@ func TestReplayIsAdvisedOnlyForMessagesInTheSpool(t *testing.T) {
 		}
 	}
 }
+
+func TestLostReplaysAreNotCountedByTheirSequences(t *testing.T) {
+	const first = 1 << 48
+	lost := forward.Range{Source: forward.Source{Topic: "t", Track: replayTrack}, From: first, To: first + 972672166, Cause: forward.CauseUpstreamLost, Unresolved: true}
+	got := possibleLoss("db", []forward.Range{lost}, lost.Messages())
+	if len(got) != 1 || !strings.Contains(got[0].Cause, "1 message or more") || !strings.Contains(got[0].Cause, "replayed dead letters") {
+		t.Errorf("got %v", got)
+	}
+}

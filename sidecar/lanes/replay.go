@@ -83,7 +83,7 @@ func (s *Set) unreplayable(ranges []forward.Range) (messages int64) {
 		if q := s.spool.LookupQueue([]byte(r.Source.Topic), int32(r.Source.Queue)); q != nil && r.Source.Spooled() {
 			r.To = min(r.To, max(s.o.Streams.Floor(q), q.Min()))
 		}
-		messages += max(r.To-r.From, 0)
+		messages += max(r.Messages(), 0)
 	}
 	return messages
 }

@@ -207,7 +207,7 @@ func (s *Set) Status() Status {
 		u.Waiting = plan.schedulers[name].waiting(lanes, u.Backlog)
 		status.Upstreams = append(status.Upstreams, u)
 	}
-	status.Orphans = s.orphans(func(name, topic string) bool { return !plan.rules.join(name, topic) })
+	status.Orphans = s.reportedOrphans(plan)
 	return status
 }
 

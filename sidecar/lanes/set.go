@@ -112,8 +112,8 @@ type Set struct {
 
 	operating longlock.Mutex // one change of settings or cursors at a time
 	history   history
-	releases  map[string]release // by upstream
-	retiring  map[laneKey]release
+	releases  map[string]release  // by upstream
+	retiring  map[laneKey]release // changed under mu too, so that either lock allows a read
 
 	mu       sync.Mutex
 	lanes    map[laneKey]*lane // those of former rules too

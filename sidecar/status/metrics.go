@@ -113,7 +113,7 @@ func (s series) upstream(u Upstream) {
 	var unresolved int64
 	for _, r := range u.Sender.Ranges {
 		if r.Unresolved {
-			unresolved += r.To - r.From
+			unresolved += r.Messages()
 		}
 	}
 	s.Count("upstream_unresolved_messages", unresolved, "Messages that the upstream may have lost, and that were neither sent again nor dismissed.")

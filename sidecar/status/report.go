@@ -91,7 +91,7 @@ type Upstream struct {
 func (u *Upstream) Forgotten() (messages int64) {
 	for _, r := range u.Sender.Ranges {
 		if r.Cause == upstream.CauseUpstreamLost {
-			messages += r.To - r.From
+			messages += r.Messages()
 		}
 	}
 	return messages

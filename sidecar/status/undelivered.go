@@ -67,7 +67,7 @@ func (r *Report) countLanes(s *undelivered.Summary) {
 		replayable := -u.Unreplayable
 		for _, lost := range u.Sender.Ranges {
 			if lost.Unresolved {
-				replayable += lost.To - lost.From
+				replayable += lost.Messages()
 			}
 		}
 		s.Add(undelivered.PossiblyLost, u.Name, replayable)

@@ -18,6 +18,8 @@ func (d *Door) serveAtCore(w http.ResponseWriter, r *http.Request) {
 		httpguard.Reject(w, http.StatusForbidden, protocol.Errorf(protocol.NoPermission, "a password from another host needs TLS; set http.tls at the core"))
 	case fromSidecar(r):
 		refuse(w, r, invalid("a sidecar cannot forward to a core over HTTP; run 'sluice join', or give it an upstream of the kind rocketmq"))
+	case r.URL.Path == "/healthz": // behind a proxy on this host, every client would count as local and get the status
+		d.mux.ServeHTTP(httpguard.Bodiless(w), r)
 	default:
 		d.mux.ServeHTTP(w, r)
 	}

@@ -96,6 +96,42 @@ func TestPostgres(t *testing.T) {
 	}
 }
 
+func TestPostgresDump(t *testing.T) {
+	t.Parallel()
+	r, db := postgresRecipe(t, false)
+	db.SQL(`GRANT CREATE ON SCHEMA public TO plant7`)
+	const quick = "sidecar.upstreams.central.backoff={min: 100ms, max: 200ms}"
+	e := r.startEdge("to-postgres.yaml", "--set", quick)
+	stored := func() []string { return db.SQL(`SELECT body->>'n' FROM readings`) }
+	send := e.producer("readings", jsonReading)
+	send(0, 100)
+	e.drain()
+	db.Client("pg_dump", "-Fc", "-f", "plant.dump", "postgres")
+	send(100, 200)
+	e.drain()
+
+	db.Client("pg_restore", append(strings.Fields(r.find(`pg_restore (--.*) -d`)), "-d", "postgres", "plant.dump")...)
+	e.post("other", jsonReading(200))
+	awaitReadings(t, 201, stored)
+
+	// The sidecar meets a restore in steps between two of them.
+	db.SQL(`DROP TABLE sluice_cursors, readings`)
+	send(201, 202)
+	e.awaitStatus(func(s status) bool { return s.offlineFor("a restore may be running") })
+	db.Client("pg_restore", "-d", "postgres", "plant.dump")
+	awaitReadings(t, 202, stored)
+
+	// The dump moves to another server, and the sidecar has nothing new to send.
+	e.drain()
+	e.Stop()
+	other := postgres.Start(t)
+	other.SQL(`CREATE USER plant7 PASSWORD '` + secret + `'`)
+	other.Client("pg_restore", "-d", "postgres", db.Path("plant.dump"))
+	r.startEdgeIn(e.data, "to-postgres.yaml", "--set", "sidecar.upstreams.central.url=postgres://plant7@"+other.Address+"/postgres",
+		"--set", "sidecar.upstreams.central.tls={enabled: true, ca: "+other.CA+"}")
+	awaitReadings(t, 202, func() []string { return other.SQL(`SELECT body->>'n' FROM readings`) })
+}
+
 func TestPostgresStatement(t *testing.T) {
 	t.Parallel()
 	r, db := postgresRecipe(t, false)

@@ -19,7 +19,7 @@ type postgresCluster struct {
 }
 
 func startPostgres(t *testing.T, network *memnet.Network, name, _ string) cluster {
-	c := &postgresCluster{pgtest.Start(t, network, name), name}
+	c := &postgresCluster{pgtest.Start(t, network), name}
 	c.SetHook(limitBodies)
 	return c
 }

@@ -132,7 +132,9 @@ func TestRejectionsNameTheirCause(t *testing.T) {
 		c.post(hostA+"/v1/topics/t/replies/token", "x").want(http.StatusNotFound, "/replies/")
 		c.request(http.MethodOptions, hostA+messages, "", "Sluice-Edge: shop-1").want(http.StatusBadRequest, "sluice join")
 		c.request(http.MethodGet, hostA+"/metrics", "").want(http.StatusNotFound, "admin.listen")
-		c.request(http.MethodGet, hostA+"/healthz", "").want(http.StatusOK)
+		if probe := c.request(http.MethodGet, hostA+"/healthz", "").want(http.StatusOK); probe.text != "" {
+			t.Errorf("the probe shows the status: %s", probe.text)
+		}
 		c.request(http.MethodGet, hostA+events+"?from=c0ffee00.1", "").want(http.StatusBadRequest, "no position")
 		c.request(http.MethodGet, hostA+events+"?group=a.b", "").want(http.StatusBadRequest, "a.b")
 		c.post(hostA+positionOfG, "nonsense").want(http.StatusBadRequest, "no position")

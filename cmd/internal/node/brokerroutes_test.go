@@ -141,6 +141,8 @@ func TestReloadGivesABrokerItsFirstRoute(t *testing.T) {
 		core.expectControl("GET", "/metrics", http.StatusOK, `sluice_lane_forwarded_messages_total{upstream="lake"} 2`)
 
 		must(t, core.change(""))
+		core.send("demo", "while a roll-back is possible")
+		core.expectProblems()
 		time.Sleep(11 * time.Minute)
 		core.send("demo", "after the route")
 		core.expectProblems()

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -57,17 +58,25 @@ func TestPowerCutLeavesEachMessageOfABrokersRouteOrItsGap(t *testing.T) {
 			time.Sleep(time.Minute)
 			var gaps streams.Gaps
 			core.controlJSON("GET", "/v1/gaps", &gaps)
+			recorded := slices.DeleteFunc(gaps.Gaps, func(g streams.Gap) bool { return g.Topic != "demo" })
 			var lost int
-			for _, g := range gaps.Gaps {
-				if g.Topic == "demo" {
-					lost += int(g.Count)
+			for _, g := range recorded {
+				lost += int(g.Count)
+			}
+			arrived := valuesAt(core.kafka, "demo")
+			stored := lost + len(arrived)
+			if stored < 90 || stored > len(numbers) {
+				t.Fatalf("image %s: %d messages have arrived, and %d count as lost", filepath.Base(image), len(arrived), lost)
+			}
+			// The start's retention can overtake the route again, so a gap may follow a message that has arrived.
+			var want []string
+			for n, number := range numbers[:stored] {
+				inGap := slices.ContainsFunc(recorded, func(g streams.Gap) bool { return g.From <= int64(n) && int64(n) < g.To })
+				if !inGap || slices.Contains(arrived, number) {
+					want = append(want, number)
 				}
 			}
-			arrived := len(valuesAt(core.kafka, "demo"))
-			if lost+arrived < 90 || lost+arrived > len(numbers) {
-				t.Fatalf("image %s: %d messages have arrived, and %d count as lost", filepath.Base(image), arrived, lost)
-			}
-			core.expectAtKafka(numbers[lost : lost+arrived]...)
+			core.expectAtKafka(want...)
 		})
 	}
 }

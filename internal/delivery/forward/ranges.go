@@ -18,6 +18,18 @@ type Range struct {
 	Unreceived Unreceived `json:"unreceived,omitzero"`
 }
 
+// Countable reports whether each number in the range is a message. A track that numbers its messages itself skips
+// numbers between its batches, and a loss can span several.
+func (r *Range) Countable() bool { return r.Source.Spooled() || r.Cause != CauseUpstreamLost }
+
+// Messages returns how many the range has, or the lower bound 1 if it is not countable.
+func (r *Range) Messages() int64 {
+	if !r.Countable() {
+		return 1
+	}
+	return r.To - r.From
+}
+
 // A Cause says why a Range is reported.
 type Cause string
 
@@ -114,7 +126,7 @@ func (l *Ledger) resolve(chosen func(Range) bool) (messages int64) {
 		if r := &s.ranges[i]; r.Unresolved && chosen(*r) {
 			r.Unresolved = false
 			l.table.markDueLocked(rowID{section: s})
-			messages += r.To - r.From
+			messages += r.Messages()
 		}
 	}
 	l.table.mu.Unlock()

@@ -28,7 +28,6 @@ type Hook func(sql string, rows []Row) (code string)
 type Server struct {
 	t       testing.TB
 	network sockets.Network
-	id      string
 	serving sync.WaitGroup
 
 	mu       sync.Mutex
@@ -57,9 +56,9 @@ func (d database) clone() database {
 	return database{maps.Clone(d.cursors), d.hasTable, slices.Clone(d.rows)}
 }
 
-// Start starts a server with a system identifier. It stops with the test.
-func Start(t testing.TB, network sockets.Network, id string) *Server {
-	s := &Server{t: t, network: network, id: id, address: "127.0.0.1:0", sessions: map[*session]bool{}, locks: map[cursorKey]*session{}}
+// Start starts a server, which stops with the test.
+func Start(t testing.TB, network sockets.Network) *Server {
+	s := &Server{t: t, network: network, address: "127.0.0.1:0", sessions: map[*session]bool{}, locks: map[cursorKey]*session{}}
 	s.Restart()
 	t.Cleanup(s.Stop)
 	return s
@@ -120,13 +119,19 @@ func (s *Server) Connections() (n int) {
 
 // BackUp returns a function that restarts the server with its present content.
 func (s *Server) BackUp() (restore func()) {
-	var saved database
-	s.locked(func() { saved = s.clone() })
+	load := s.Dump()
 	return func() {
 		s.Stop()
-		s.locked(func() { s.database = saved.clone() })
+		load(s)
 		s.Restart()
 	}
+}
+
+// Dump returns a function that gives the present content to a server, which keeps its connections.
+func (s *Server) Dump() (load func(into *Server)) {
+	var saved database
+	s.locked(func() { saved = s.clone() })
+	return func(into *Server) { into.locked(func() { into.database = saved.clone() }) }
 }
 
 func (s *Server) accept(listener net.Listener) {

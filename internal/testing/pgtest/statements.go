@@ -58,13 +58,17 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 	case is("SELECT set_config('lock_timeout'"):
 		c.lockTimeout = time.Duration(integer(p[0])) * time.Millisecond
 		return result{}.with(p[0], "", s.starts), nil
-	case is("SELECT system_identifier"):
-		return result{}.with(s.id), nil
 	case is("CREATE") && !onCursors:
 		s.hasTable = true
 	case is("CREATE") && s.cursors == nil:
 		s.cursors = map[cursorKey]cursor{}
 	case is("CREATE"):
+	case is("SELECT max(ticket)") && s.cursors != nil:
+		return s.identity(), nil
+	case strings.HasSuffix(sql, "DO NOTHING") && s.cursors != nil:
+		if _, exists := s.cursors[cursorKey{}]; !exists { // at once, so that concurrent sessions agree without a lock
+			s.cursors[cursorKey{}] = cursor{ticket: integer(p[2])}
+		}
 	case onCursors && s.cursors != nil:
 		return c.executeOnCursors(is, p)
 	case onCursors, !s.hasTable:
@@ -100,6 +104,14 @@ func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (res
 	}
 	c.cursors[key] = cursor{row.ticket, integer(p[4]), integer(p[5])}
 	return result{}.with(1), nil
+}
+
+// identity returns the ticket of the row without an edge, or null.
+func (s *Server) identity() result {
+	if row, exists := s.cursors[cursorKey{}]; exists {
+		return result{}.with(row.ticket)
+	}
+	return result{{nil}}
 }
 
 // list returns the sum of an edge's positions and, unless the client knows that, each of them.

@@ -116,8 +116,9 @@ func (v *View) periodsOf(m *message.Message) (stored, born *period) {
 	return stored, nil
 }
 
-// Correct sets the shifts of a message that is about to be sent.
-func (v *View) Correct(m *message.Message) {
+// Correct sets the shifts of a message that is about to be sent. A relayed message has been dated elsewhere, so a wrong
+// clock here is no reason to report it.
+func (v *View) Correct(m *message.Message, relayed bool) {
 	var revision int64
 	for _, c := range v.cuts {
 		if m.QueueOffset >= c.Offset || m.PhysicalOffset >= c.LogEnd {
@@ -133,7 +134,7 @@ func (v *View) Correct(m *message.Message) {
 	}
 	m.StoreShift = stored.shift(revision)
 	d := stored.Datings[stored.datingAt(revision)]
-	if d.Delivered || d.Synchronized && d.Revision == 0 {
+	if relayed || d.Delivered || d.Synchronized && d.Revision == 0 {
 		return
 	}
 	if n := len(v.uses); n == 0 || v.uses[n-1].period != stored.From || v.uses[n-1].revision != d.Revision {

@@ -182,6 +182,16 @@ func (s *Server) TrySQL(statements string) (rows []string, err error) {
 	return rows, nil
 }
 
+// Path returns that of a file in the server's directory.
+func (s *Server) Path(name string) string { return filepath.Join(s.dir, name) }
+
+// Client runs a program such as pg_dump as the superuser. Relative paths are in the server's directory.
+func (s *Server) Client(program string, arguments ...string) {
+	s.t.Helper()
+	host, port, _ := strings.Cut(s.Address, ":")
+	s.run(s.program(program), append([]string{"-h", host, "-p", port, "-U", "postgres"}, arguments...)...)
+}
+
 // BackUp takes a base backup. restore crashes the server and starts it from that, once. As a standby it is then
 // read-only until pg_promote() is called, like a replica that has fallen behind.
 func (s *Server) BackUp() (restore func(standby bool)) {

@@ -15,6 +15,7 @@ import (
 
 // This file finds the losses of idle sources. A restore need not break a connection, so the cursors are read regularly.
 
+// inspectionInterval also keeps one connection in use.
 const inspectionInterval = time.Minute
 
 // positions is a copy of the edge's cursors. It only selects those that are worth opening, so a race between a read and a
@@ -22,6 +23,7 @@ const inspectionInterval = time.Minute
 type positions struct {
 	current atomic.Bool            // nothing has cast doubt on the last read
 	started atomic.Pointer[string] // when the server of the last transaction did
+	boot    atomic.Int64           // of the last cursor that was opened
 	reading longlock.Attempt
 
 	mu    sync.Mutex
@@ -119,17 +121,17 @@ func (d *Driver) refresh(ctx context.Context) error {
 func (d *Driver) readPositions(ctx context.Context) error {
 	var identity, rows [][]string
 	sum := d.positions.sum()
-	_, err := d.transact(ctx, command{sql: identify, rows: &identity}, command{sql: d.cursors.list, parameters: text(d.Ledger().Edge(), decimal(sum)), rows: &rows})
+	_, err := d.transact(ctx, command{sql: d.cursors.identify, rows: &identity}, command{sql: d.cursors.list, parameters: text(d.Ledger().Edge(), decimal(sum)), rows: &rows})
 	if response, responded := errors.AsType[*serverError](err); responded && response.Code != undefinedTable {
 		return fmt.Errorf("cannot read the table %s: %w", pgtarget.CursorTable, err)
 	} else if err != nil && !responded {
 		return err
 	}
-	store, err := d.cursors.store(identity)
-	if err != nil {
-		return err
+	if err != nil { // the table is missing
+		return d.positions.update("", sum, nil)
 	}
-	return d.positions.update(store, sum, rows)
+	d.cursors.found()
+	return d.positions.update(storeOf(identity), sum, rows)
 }
 
 func (d *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (read forward.ReadCursor, _ error) {

@@ -13,24 +13,28 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/pgtarget"
 )
 
-// A cursorTable has the statements for the cursors in one schema. In each, $1 is the edge and $2 the source.
+// A cursorTable has the statements for the cursors in one schema.
+//
+// The ticket of the row without an edge identifies the table. Replicas, backups and dumps all copy it, so they continue
+// the cursors at any address and under any name.
 type cursorTable struct {
-	schema                             string
-	create, open, advance, evict, list string
+	ownTable
+	addIdentity, identify      string
+	open, advance, evict, list string // $1 is the edge, and $2 the source
 }
 
 const fencedText = "sluice: the cursor has changed"
 
-func newCursorTable(schema string) cursorTable {
+func newCursorTable(schema string) *cursorTable {
 	name := pgtarget.Table{Schema: schema, Name: pgtarget.CursorTable}.SQL()
-	return cursorTable{
-		schema: schema,
-		create: `CREATE TABLE IF NOT EXISTS ` + name + ` (edge text, source text, ticket bigint NOT NULL, next bigint NOT NULL, ` +
-			`fingerprint bigint NOT NULL, updated timestamptz NOT NULL, PRIMARY KEY (edge, source))`,
+	insert := `INSERT INTO ` + name + ` (edge,source,ticket,next,fingerprint,updated) VALUES ($1,$2,$3,0,0,now()) ON CONFLICT (edge,source) DO `
+	return &cursorTable{
+		ownTable: ownTable{create: `CREATE TABLE IF NOT EXISTS ` + name + ` (edge text, source text, ticket bigint NOT NULL, next bigint NOT NULL, ` +
+			`fingerprint bigint NOT NULL, updated timestamptz NOT NULL, PRIMARY KEY (edge, source))`},
+		addIdentity: insert + `NOTHING`,
+		identify:    `SELECT max(ticket) FROM ` + name + ` WHERE edge=''`,
 		// The last value is forward.Cursor.Boot, which also changes if the table is restored into a running server.
-		open: `INSERT INTO ` + name + ` (edge,source,ticket,next,fingerprint,updated) VALUES ($1,$2,$3,0,0,now()) ` +
-			`ON CONFLICT (edge,source) DO UPDATE SET ticket=$3 ` +
-			`RETURNING next, fingerprint, (extract(epoch FROM pg_postmaster_start_time())*1e6)::bigint+tableoid::bigint`,
+		open: insert + `UPDATE SET ticket=$3 RETURNING next, fingerprint, (extract(epoch FROM pg_postmaster_start_time())*1e6)::bigint+tableoid::bigint`,
 		// Plain SQL can only abort a transaction with an error, here that of a cast.
 		advance: `WITH moved AS (UPDATE ` + name + ` SET next=$5,fingerprint=$6,updated=now() WHERE edge=$1 AND source=$2 AND ticket=$3 AND next=$4 RETURNING 1) ` +
 			`SELECT CASE count(*) WHEN 1 THEN '1' ELSE '` + fencedText + `' END::int FROM moved`,
@@ -43,15 +47,13 @@ func newCursorTable(schema string) cursorTable {
 	}
 }
 
-// identify returns what a database shares with its replicas and physical backups, at any address.
-const identify = `SELECT system_identifier||'/'||current_database() FROM pg_control_system()`
-
-// store returns the value of forward.Cursor.Store from the result of identify.
-func (t *cursorTable) store(identity [][]string) (string, error) {
-	if len(identity) != 1 || len(identity[0]) != 1 {
-		return "", errUnexpected
+// storeOf returns the value of forward.Cursor.Store from the result of cursorTable.identify. It is empty for a table
+// that is missing or has never had a cursor.
+func storeOf(identity [][]string) string {
+	if len(identity) == 0 || len(identity[0]) == 0 {
+		return ""
 	}
-	return identity[0][0] + "/" + t.schema, nil
+	return identity[0][0]
 }
 
 // cursorName returns the value of forward.Cursor.Cursor.
@@ -64,13 +66,14 @@ func (d *Driver) open(ctx context.Context, source string) (forward.Cursor, error
 	var identity, row [][]string
 	claim := func() error {
 		identity, row = nil, nil
-		_, err := d.transact(ctx, command{sql: identify, rows: &identity}, command{sql: d.cursors.open, parameters: text(edge, source, decimal(c.Ticket)), rows: &row})
+		_, err := d.transact(ctx,
+			command{sql: d.cursors.addIdentity, parameters: text("", "", decimal(c.Ticket))},
+			command{sql: d.cursors.identify, rows: &identity},
+			command{sql: d.cursors.open, parameters: text(edge, source, decimal(c.Ticket)), rows: &row})
 		return err
 	}
-	err := claim()
-	if hasCode(err, undefinedTable) {
-		err = d.createAndRetry(ctx, d.cursors.create, claim)
-	} else if hasCode(err, lockNotAvailable) {
+	err := d.withTable(ctx, &d.cursors.ownTable, claim)
+	if hasCode(err, lockNotAvailable) {
 		var evicted [][]string
 		if _, failed := d.transact(ctx, command{sql: d.cursors.evict, parameters: text(edge, source), rows: &evicted}); failed == nil && len(evicted) > 0 {
 			err = claim()
@@ -81,24 +84,14 @@ func (d *Driver) open(ctx context.Context, source string) (forward.Cursor, error
 	} else if err != nil {
 		return c, err
 	}
-	if c.Store, err = d.cursors.store(identity); err != nil || len(row) != 1 || !scan(row[0], &c.Next, &c.Fingerprint, &c.Boot) || c.Next < 0 {
+	if c.Store = storeOf(identity); c.Store == "" || len(row) != 1 || !scan(row[0], &c.Next, &c.Fingerprint, &c.Boot) || c.Next < 0 {
 		return c, errUnexpected
 	}
-	if d.positions.record(source, c.Next) {
+	boot := d.positions.boot.Swap(c.Boot)
+	if d.positions.record(source, c.Next) || boot != 0 && boot != c.Boot {
 		d.suspectLoss() // of other sources too
 	}
 	return c, d.Ledger().AfterClaim()
-}
-
-// createAndRetry creates a missing table and repeats the request that needs it. The creation can fail because
-// another sender's succeeds, so its error counts only if the table is still missing.
-func (d *Driver) createAndRetry(ctx context.Context, create string, request func() error) error {
-	_, failed := d.transact(ctx, command{sql: create})
-	err := request()
-	if failed != nil && hasCode(err, undefinedTable) {
-		return fmt.Errorf("%w, and cannot be created: %s", err, failed.Error())
-	}
-	return err
 }
 
 // isFenced reports whether an error of cursorTable.advance means that the cursor must be opened again.

@@ -53,11 +53,11 @@ type Driver struct {
 	pool        *pool
 	destination string
 	site        forward.Site
-	cursors     cursorTable
+	cursors     *cursorTable
 	positions   positions
 
-	statement   string // stores a batch
-	createTable string // empty with Options.Statement
+	statement string    // stores a batch
+	rows      *ownTable // nil with Options.Statement
 }
 
 // New checks o. It opens no connection.
@@ -84,7 +84,7 @@ func New(o Options) (*Driver, error) {
 		if table, err = pgtarget.ParseTable(o.Table); err != nil {
 			return nil, fmt.Errorf("table: %w", err)
 		}
-		d.statement, d.createTable = fmt.Sprintf(insertRows, table.SQL()), fmt.Sprintf(createRows, table.SQL())
+		d.statement, d.rows = fmt.Sprintf(insertRows, table.SQL()), &ownTable{create: fmt.Sprintf(createRows, table.SQL())}
 	}
 	if d.pool, err = newPool(url, &o); err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func New(o Options) (*Driver, error) {
 }
 
 // ownsTable reports whether the driver writes its own columns, and not through a user's statement.
-func (d *Driver) ownsTable() bool { return d.createTable != "" }
+func (d *Driver) ownsTable() bool { return d.rows != nil }
 
 // Serve closes all connections when ctx ends.
 func (d *Driver) Serve(ctx context.Context) error {

@@ -77,7 +77,7 @@ func (c *cuttingConn) Read(b []byte) (int, error) {
 func simulate(t *testing.T, test func(t *testing.T, s *pgtest.Server, d *Driver, network *cuttingNetwork)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := &cuttingNetwork{Network: memnet.New(), t: t}
-		s := pgtest.Start(t, network, "server")
+		s := pgtest.Start(t, network)
 		d := start(t, new(forwardtest.NoteStore), Options{URL: s.URL(), Table: "readings", Network: network})
 		forwardtest.SendAll(t, d, readings(0, 10))
 		test(t, s, d, network)
@@ -119,6 +119,35 @@ func TestLargeBatchKeepsItsOrderAroundRejectedMessages(t *testing.T) {
 		requireEqual(t, deliver(t, d, ms), refused, undecodable)
 		requireRows(t, s, slices.Concat(ms[:refused], ms[refused+1:undecodable], ms[undecodable+1:]))
 	})
+}
+
+func TestTableThatDisappearsIsLeftToARestore(t *testing.T) {
+	for name, restored := range map[string]bool{"restored": true, "dropped for good": false} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *pgtest.Server, d *Driver, network *cuttingNetwork) {
+				load := s.Dump()
+				pgtest.Start(t, network).Dump()(s)
+				for range 2 {
+					if cause := outage(t, d, readings(10, 20)); !strings.Contains(cause, "a restore may be running") {
+						t.Error(cause)
+					}
+					time.Sleep(restoreWait / 2)
+				}
+				rest := forwardtest.Orders(0, readings(10, 20))
+				if restored {
+					load(s)
+				} else {
+					if _, err := d.Send(t.Context(), rest); !errors.Is(err, forward.ErrRestart) {
+						t.Fatalf("got %v, want a loss", err)
+					}
+					d.Ledger().Resend(rest.Source, 0)
+					forwardtest.SendAll(t, d, readings(0, 10))
+				}
+				forwardtest.SendAll(t, d, readings(10, 20))
+				requireRows(t, s, readings(0, 20))
+			})
+		})
+	}
 }
 
 func TestDeposedMasterSendsNothing(t *testing.T) {

@@ -103,12 +103,12 @@ func (r *request) Send() (n int, err error) {
 		encoding.Go(func() { r.ahead = r.encode(r.rest) })
 		defer encoding.Wait()
 	}
-	err = r.commit()
-	if hasCode(err, undefinedTable) && r.d.ownsTable() {
-		err = r.d.createAndRetry(r.ctx, r.d.createTable, r.commit)
+	if r.d.ownsTable() {
+		r.err = r.d.withTable(r.ctx, r.d.rows, r.commit)
+	} else {
+		r.err = r.commit()
 	}
-	r.err = err
-	return len(r.slots), err
+	return len(r.slots), r.err
 }
 
 // commit runs the transaction, and gives the slots its outcome.

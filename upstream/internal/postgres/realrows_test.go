@@ -182,7 +182,7 @@ func TestStatements(t *testing.T) {
 			t.Errorf("%s: %s", statement, got)
 		}
 	}
-	requireEqual(t, s.SQL(`SELECT next FROM sluice_cursors`), "0")
+	requireEqual(t, s.SQL(`SELECT sum(next) FROM sluice_cursors`), "0")
 
 	// One command cannot update a row twice, so the batch is divided.
 	d := startOn(t, s, "", `INSERT INTO latest SELECT m->>'origin', (m->'body'->>'n')::int FROM jsonb_array_elements($1) m

@@ -60,7 +60,7 @@ func holdCursor(t *testing.T, s *pg.Server, application string) *pgconn.PgConn {
 	conn, err := pgconn.Connect(t.Context(), s.URL()+"&application_name="+application)
 	fixture.Must(t, err)
 	t.Cleanup(func() { _ = conn.Conn().Close() })
-	for _, m := range []pgproto3.FrontendMessage{&pgproto3.Parse{Query: `UPDATE sluice_cursors SET next = 999`}, &pgproto3.Bind{}, &pgproto3.Execute{}} {
+	for _, m := range []pgproto3.FrontendMessage{&pgproto3.Parse{Query: `UPDATE sluice_cursors SET next = 999 WHERE edge <> ''`}, &pgproto3.Bind{}, &pgproto3.Execute{}} {
 		conn.Frontend().Send(m)
 	}
 	fixture.Must(t, conn.Frontend().Flush())
