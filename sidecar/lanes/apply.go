@@ -43,22 +43,29 @@ func (s *Set) Check(to Settings) error {
 // A Forecast says what settings would do to the messages in the spool.
 type Forecast struct {
 	// Resent counts, by upstream, the stored messages that its new lanes would begin with.
-	Resent map[string]int64
-	heirs  map[laneKey]string
+	Resent   map[string]int64
+	heirs    map[laneKey]string
+	released map[string]bool
 }
+
+// Releases reports whether a route to an upstream would go with its backlog, as it does at a broker after a drain.
+func (f Forecast) Releases(upstream string) bool { return f.released[upstream] }
 
 // Heir returns the upstream that would take over the backlog of a topic, or "".
 func (f Forecast) Heir(upstream, topic string) string { return f.heirs[laneKey{upstream, topic}] }
 
 // Forecast changes nothing. Its result is empty for invalid settings.
 func (s *Set) Forecast(to Settings) Forecast {
-	f := Forecast{map[string]int64{}, map[laneKey]string{}}
+	f := Forecast{map[string]int64{}, map[laneKey]string{}, map[string]bool{}}
 	rules, err := s.compile(to)
 	if err != nil {
 		return f
 	}
 	s.operating.Lock()
 	defer s.operating.Unlock()
+	for name := range s.releases {
+		f.released[name] = s.o.InBroker != "" && s.releaseOf(name).how == drained
+	}
 	inherited := map[laneKey]bool{}
 	for _, h := range s.planHandovers(rules, to.Upstreams) {
 		for _, c := range h.cursors {

@@ -16,6 +16,7 @@ const (
 	// drainGapWait is longer than a gap record waits to be published. Records that wait after it are newer than the
 	// drain, and a full stream of another upstream may make them without end.
 	drainGapWait = 90 * time.Second
+	confirmPause = time.Second
 )
 
 // Drain ends an upstream's back-off and waits until it has all messages that were accepted before the call. It
@@ -43,7 +44,7 @@ func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error
 		began := time.Now()
 		if done, err := d.poll(ctx); err != nil {
 			return 0, err
-		} else if done {
+		} else if done && d.confirm(ctx, k.sender.Load().Confirm) {
 			break
 		}
 		if !wake.Sleep(ctx, max(drainPoll, drainIdle*time.Since(began))) {
@@ -59,11 +60,24 @@ func (s *Set) Drain(ctx context.Context, name string) (messages int64, err error
 // A drain waits for an upstream while producers may keep sending. It first waits for the messages that are in
 // transit outside the queues, such as delayed ones, and then for the cursors to reach the queues' ends at that time.
 type drain struct {
-	set     *Set
-	name    string
-	began   time.Time
-	ends    map[*spool.Cursor]int64
-	settled bool // ends include the messages that were outside the queues
+	set       *Set
+	name      string
+	began     time.Time
+	ends      map[*spool.Cursor]int64
+	settled   bool // ends include the messages that were outside the queues
+	confirmed bool // the upstream has been asked for losses
+}
+
+// confirm reports whether the cursors have reached their ends after the upstream was checked. A check that finds a
+// loss moves them back. check may be nil.
+func (d *drain) confirm(ctx context.Context, check func(context.Context) error) bool {
+	if check == nil || d.confirmed {
+		return true
+	}
+	if d.confirmed, d.settled = check(ctx) == nil, false; !d.confirmed {
+		wake.Sleep(ctx, confirmPause)
+	}
+	return false
 }
 
 func (d *drain) undelivered() undelivered.Summary {

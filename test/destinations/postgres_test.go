@@ -110,7 +110,14 @@ func TestPostgresDump(t *testing.T) {
 	send(100, 200)
 	e.drain()
 
-	db.Client("pg_restore", append(strings.Fields(r.find(`pg_restore (--.*) -d`)), "-d", "postgres", "plant.dump")...)
+	restore := func() {
+		db.Client("pg_restore", append(strings.Fields(r.find(`pg_restore (--.*) -d`)), "-d", "postgres", "plant.dump")...)
+	}
+	restore()
+	e.drain() // only this shows the restore so soon
+	if n := len(stored()); n != 200 {
+		t.Fatalf("%d rows after the drain", n)
+	}
 	e.post("other", jsonReading(200))
 	awaitReadings(t, 201, stored)
 
@@ -127,9 +134,26 @@ func TestPostgresDump(t *testing.T) {
 	other := postgres.Start(t)
 	other.SQL(`CREATE USER plant7 PASSWORD '` + secret + `'`)
 	other.Client("pg_restore", "-d", "postgres", db.Path("plant.dump"))
-	r.startEdgeIn(e.data, "to-postgres.yaml", "--set", "sidecar.upstreams.central.url=postgres://plant7@"+other.Address+"/postgres",
-		"--set", "sidecar.upstreams.central.tls={enabled: true, ca: "+other.CA+"}")
+	startAt := func(s *postgres.Server) *edge {
+		return r.startEdgeIn(e.data, "to-postgres.yaml", "--set", "sidecar.upstreams.central.url=postgres://plant7@"+s.Address+"/postgres",
+			"--set", "sidecar.upstreams.central.tls={enabled: true, ca: "+s.CA+"}")
+	}
+	e = startAt(other)
 	awaitReadings(t, 202, func() []string { return other.SQL(`SELECT body->>'n' FROM readings`) })
+
+	// The sidecar has begun with an empty database before the dump comes.
+	e.drain()
+	e.Stop()
+	db.SQL(`DROP TABLE sluice_cursors, readings`)
+	e = startAt(db)
+	for n := 202; n < 210; n++ { // one request each, to reach all queues
+		e.post("readings", jsonReading(n))
+	}
+	e.post("other", jsonReading(210))
+	e.drain()
+	restore()
+	e.drain()
+	awaitReadings(t, 211, stored)
 }
 
 func TestPostgresStatement(t *testing.T) {

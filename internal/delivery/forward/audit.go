@@ -3,6 +3,7 @@ package forward
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,6 +32,9 @@ type Questions struct {
 
 	// FindCursor returns nil if the cursor is not this driver's, or the receiver's current process has confirmed it.
 	FindCursor func(ctx context.Context, q *CursorQuery) (ReadCursor, error)
+	// OneReceiver means that a cluster has a single store. One that takes its place is therefore owed all that its
+	// cursors lack, also what went to an earlier cluster, whose backup it may be.
+	OneReceiver bool
 
 	// Doubts reports, from memory and with only leaf locks, whether a log may have lost its tail since it was checked.
 	Doubts  func(LogID, *Tail) bool
@@ -101,6 +105,22 @@ func (c *Core) runAudits(ctx context.Context) {
 			backoff.Reset()
 		}
 	}
+}
+
+// Audit inspects the receivers and makes a pass at once. It fails until a pass finds nothing to read or to repair.
+// The driver must have Questions.Inspect.
+func (c *Core) Audit(ctx context.Context) error {
+	c.questions.Inspect(ctx)
+	r := c.pass(ctx, true)
+	if r.err == nil && r.unconfirmed {
+		return errors.New("a cursor has to be read again")
+	}
+	for st := range c.ledger.allStates() {
+		if st.snapshot().LostTo > 0 {
+			return ErrRestart
+		}
+	}
+	return r.err
 }
 
 func (c *Core) untilInspection(last time.Time) time.Duration {

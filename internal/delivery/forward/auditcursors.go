@@ -79,7 +79,7 @@ func (c *Core) checkCursor(st *State, n *Note, read ReadCursor) error {
 		return err
 	}
 	// A cursor without a ticket is that of a former edge id, and may be a clone's by now.
-	if err == nil && !st.checkLoss(&cursor) && cursor.Ticket != 0 {
+	if err == nil && !c.checkLoss(st, &cursor) && cursor.Ticket != 0 {
 		if ticketed && st.Site.Owns(&cursor) && cursor.Next == st.Next && cursor.Fingerprint == st.Fingerprint {
 			st.Ticket = cursor.Ticket // the cursor has not moved, so Resume would find nothing
 		}

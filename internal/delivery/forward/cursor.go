@@ -44,7 +44,7 @@ func (t *Transfer) Resume(site Site, c *Cursor) {
 	case s.Site == Site{}: // any earlier attempts had no cursor
 		s.ReportDuplicates(max(first, s.Acked), CauseUnanswered)
 	case s.Site.Continues(site.Cluster, site.Broker, c):
-		s.checkLoss(c)
+		t.core.checkLoss(s, c)
 		site.First, returnedAt = min(s.Site.First, first), min(s.ReturnedAt, first)
 	default:
 		s.ReportDuplicates(max(first, s.Acked), CauseRerouted)
@@ -97,6 +97,14 @@ func (s *State) loseBehindCursor(from int64) {
 	s.First, s.Sent = min(s.First, from), max(s.Sent, began)
 	s.LostElsewhere = s.LostElsewhere || s.Site != Site{} && s.ledger.Repairs()
 	s.lose(from)
+}
+
+// checkLoss is State.checkLoss with Questions.OneReceiver.
+func (c *Core) checkLoss(s *State, cursor *Cursor) bool {
+	if c.questions.OneReceiver && s.Site.Store != cursor.Store {
+		s.Site.First = 0
+	}
+	return s.checkLoss(cursor)
 }
 
 // checkLoss records a loss if the cursor is behind what its broker has acknowledged, and reports that.

@@ -54,6 +54,9 @@ type Features struct {
 	// Verify returns nil if the upstream is known to work. It may answer from memory. Calls must not overlap with
 	// each other or with reports.
 	Verify func(ctx context.Context, topic string) error
+	// Confirm is for a server that can lose messages without breaking a connection. It fails unless that still has
+	// the acknowledged ones, or their sources have gone back to send them again.
+	Confirm func(ctx context.Context) error
 	// Queues returns the number of writable queues of a topic, or 0 if the upstream does not know the topic.
 	Queues func(ctx context.Context, topic string) (int, error)
 	// CanDelay reports whether the upstream holds delayed messages until they are due.

@@ -85,6 +85,7 @@ func (d *Driver) Questions() forward.Questions {
 		},
 		NextInspection: func(last, _ time.Time) time.Time { return last.Add(inspectionInterval) },
 		FindCursor:     d.findCursor,
+		OneReceiver:    true,
 	}
 }
 

@@ -119,7 +119,8 @@ func (d *Driver) Reset(forward.Remedy) { d.pool.closeAll() }
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.pool.link, UseSecret: d.pool.usePassword,
-		Verify: func(ctx context.Context, _ string) error { return d.refresh(ctx) },
+		Confirm: d.Audit,
+		Verify:  func(ctx context.Context, _ string) error { return d.refresh(ctx) },
 		Probe: func(ctx context.Context) error {
 			d.positions.current.Store(false)
 			return d.refresh(ctx)
