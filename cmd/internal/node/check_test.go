@@ -76,26 +76,38 @@ func TestCheckCoversEveryPath(t *testing.T) {
 	dir := t.TempDir()
 	fixture.WriteFile(t, filepath.Join(dir, "file"), "")
 	cert, key := fixture.Certificate(t)
-	const core = "sidecar.upstreams.core."
 	needs := map[string][]string{
 		"access.admin.password_file": {"access.admin.user=a"}, "access.inner.password_file": {"access.inner.user=a"},
-		"gateway.authority":      {"access={authentication: true, admin: {user: a, password: b}}"},
-		core + "secret_key_file": {core + "access_key=a"},
-		core + "password_file":   {core + "user=a"},
-		core + "credentials":     {"sidecar.upstreams={core: {kind: nats, stream: S, url: 'nats://127.0.0.1:1'}}"},
+		"gateway.authority": {"access={authentication: true, admin: {user: a, password: b}}"},
+	}
+	for _, role := range []string{"sidecar", "broker"} {
+		core := role + ".upstreams.core."
+		needs[core+"secret_key_file"] = []string{core + "access_key=a"}
+		needs[core+"password_file"] = []string{core + "user=a"}
+		needs[core+"credentials"] = []string{role + ".upstreams={core: {kind: nats, stream: S, url: 'nats://127.0.0.1:1'}}"}
 	}
 	for _, name := range pathKeys(reflect.TypeFor[configs.Config](), "") {
 		settings := needs[name]
 		if section, _, isTLS := strings.Cut(name, ".tls."); isTLS {
 			settings = []string{section + ".tls.cert=" + cert, section + ".tls.key=" + key}
-			if strings.HasPrefix(name, core) {
-				settings = append(settings, core+"tls.enabled=true")
+			if strings.HasSuffix(section, ".upstreams.core") {
+				settings = append(settings, section+".tls.enabled=true")
+			}
+		}
+		if strings.HasPrefix(name, "http.") {
+			settings = append(settings, "http.listen=127.0.0.1:0", "broker.namesrv=127.0.0.1:1")
+		}
+		credentials := strings.HasSuffix(name, ".upstreams.core.credentials")
+		if strings.HasPrefix(name, "broker.upstreams.") { // a process with a sidecar has none
+			settings = append(settings, "roles=[namesrv, broker]")
+			if !credentials {
+				settings = append(settings, "broker.upstreams.core.namesrv=127.0.0.1:1")
 			}
 		}
 		for _, path := range []string{filepath.Join(dir, "file"), filepath.Join(dir, "file", "below")} {
 			value := cmp.Or(map[string]string{"sidecar.inputs.mqtt.listen": "unix:" + path}[name], path)
 			found, err := checkAndOpen(t, append(slices.Clip(settings), name+"="+value)...)
-			if !strings.Contains(found, ": "+name+": ") && !strings.Contains(found, filepath.Join(dir, "file")) || err == nil && name != core+"credentials" {
+			if !strings.Contains(found, ": "+name+": ") && !strings.Contains(found, filepath.Join(dir, "file")) || err == nil && !credentials {
 				t.Errorf("%s=%s: Check found %q, and Open returned %v", name, value, found, err)
 			}
 		}
