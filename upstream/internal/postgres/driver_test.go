@@ -122,7 +122,7 @@ func TestLargeBatchKeepsItsOrderAroundRejectedMessages(t *testing.T) {
 }
 
 func TestTableThatDisappearsIsLeftToARestore(t *testing.T) {
-	for name, restored := range map[string]bool{"restored": true, "dropped for good": false} {
+	for name, restored := range map[string]bool{"restored": true, "dropped permanently": false} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *pgtest.Server, d *Driver, network *cuttingNetwork) {
 				load := s.Dump()

@@ -64,7 +64,8 @@ func (c *columnArrays) add(r *row) {
 		c.arrays[i] = append(binary.BigEndian.AppendUint32(c.arrays[i], uint32(length)), value...)
 		c.bytes += 4 + len(value)
 	}
-	if c.rows++; c.bytes-c.beganAt >= partBytes {
+	c.rows++
+	if c.bytes-c.beganAt >= partBytes {
 		c.endPart()
 	}
 }

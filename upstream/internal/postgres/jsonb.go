@@ -54,7 +54,8 @@ func scanString(s []byte) (n int, fits bool) {
 			n += 2
 		default:
 			c := escaped(s[n:])
-			if n += escapeBytes; utf16.IsSurrogate(c) {
+			n += escapeBytes
+			if utf16.IsSurrogate(c) {
 				if utf16.DecodeRune(c, escaped(s[n:])) == utf8.RuneError {
 					return n, false
 				}

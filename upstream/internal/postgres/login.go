@@ -84,7 +84,7 @@ func (p *pool) loginFailed(err error) error {
 		// PgBouncer has one code for all of its errors.
 		rejected = strings.HasPrefix(response.Code, invalidAuthorization) || strings.Contains(response.Message, "authentication failed")
 		err = errors.New(describe(response))
-	} else if strings.Contains(err.Error(), "require_auth") {
+	} else if strings.Contains(err.Error(), "require_auth") { // pgconn has no type for this error
 		rejected, err = true, errors.New("the server asks for the password in clear text; use TLS or SCRAM, or allow it with sslmode=disable")
 	} else if failed, ok := errors.AsType[*pgconn.ConnectError](err); ok {
 		err = failed.Unwrap()

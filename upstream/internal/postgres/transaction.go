@@ -90,7 +90,8 @@ func (c *conn) run(ctx context.Context, commands []command) (completed, size int
 		if command.types != nil {
 			formats = []int16{binaryFormat}
 		}
-		if size += framing; i > 0 && command.sql == commands[i-1].sql {
+		size += framing
+		if i > 0 && command.sql == commands[i-1].sql {
 			batch.ExecPrepared("", command.parameters, formats, nil) // the unnamed statement is that of the last command
 		} else {
 			batch.ExecParams(command.sql, command.parameters, command.types, formats, nil)
