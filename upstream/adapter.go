@@ -6,6 +6,8 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/upstream/internal/jetstream"
+	"github.com/sluicemq/sluice/upstream/internal/rocketmq"
 )
 
 // Adapt returns s as a sidecar's forwarders use it. Programs that implement or call a Sender do not need it.
@@ -69,6 +71,12 @@ func (a adapter) Features() forward.Features {
 	}
 	if s, ok := a.sender.(interface{ ExpectReplies(string) error }); ok {
 		f.ExpectReplies = s.ExpectReplies
+	}
+	switch s := a.sender.(type) {
+	case rocketmq.ClientSharer:
+		f.Downlinks = rocketmq.NewFetcher(s)
+	case jetstream.Dialer:
+		f.Downlinks = jetstream.NewFetcher(s)
 	}
 	return f
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/props/origin"
@@ -33,29 +34,13 @@ const (
 	// PropertyTTL is a message's own time to live, as "90s"; once stored here, what was left of it.
 	PropertyTTL = expiry.PropertyTTL
 	// PropertySubject is the subject that the message had in NATS.
-	PropertySubject = "SLUICE_SUBJECT"
+	PropertySubject = fetch.PropertySubject
 )
 
-// An arrival is a message from either kind of upstream.
-type arrival struct {
-	ingest.Message // its ID and OrderingKey are for a message whose properties have none
-	properties     map[string]string
-	place          string           // where an operator finds it upstream
-	stored         time.Time        // there, by the upstream's clock
-	replyTo        string           // its local REPLY_TO_CLIENT; "" unless it is a request
-	record         *message.Message // as it was pulled; nil from NATS
-}
-
-// A clock is an upstream's. It goes on by the monotonic clock from one reading, so the
-// time of day of this host decides nothing.
-type clock struct{ said, at time.Time }
-
-func (c clock) since(t time.Time) time.Duration { return max(c.said.Add(time.Since(c.at)).Sub(t), 0) }
-
-// ttl is the shortest time to live that applies to a message, 0 for none. One that cannot be read is none.
-func (l *link) ttl(a *arrival) time.Duration {
+// TimeToLive returns the shortest time to live that applies to a message, 0 for none. One that cannot be read is none.
+func (l *link) TimeToLive(properties map[string]string) time.Duration {
 	shortest := l.TTL
-	for _, text := range []string{a.properties[PropertyTTL], outcome.RequestTimeout(a.properties)} {
+	for _, text := range []string{properties[PropertyTTL], outcome.RequestTimeout(properties)} {
 		if d, err := timespan.Parse(text); err == nil && d > 0 && (shortest == 0 || d < shortest) {
 			shortest = d
 		}
@@ -63,8 +48,8 @@ func (l *link) ttl(a *arrival) time.Duration {
 	return shortest
 }
 
-// land returns nil when each message is either stored or counted as skipped.
-func (l *link) land(ctx context.Context, part string, arrivals []arrival, now clock) error {
+// Store returns nil when each message is either stored or counted as skipped.
+func (l *link) Store(ctx context.Context, part string, arrivals []fetch.Message, now fetch.Clock) error {
 	for len(arrivals) > 0 {
 		plain := l.decompressPrefix(arrivals)
 		arrivals = arrivals[len(plain):]
@@ -75,9 +60,17 @@ func (l *link) land(ctx context.Context, part string, arrivals []arrival, now cl
 	return nil
 }
 
+// Flush makes the stored messages and the reported gaps durable.
+func (l *link) Flush(ctx context.Context) error {
+	if err := l.flush(ctx); err != nil || l.o.Checkpoints == nil {
+		return err
+	}
+	return l.o.Checkpoints.Flush()
+}
+
 // flush must precede every acknowledgement, also of messages that an earlier attempt or process has stored.
 func (l *link) flush(ctx context.Context) error {
-	ctx, cancel := lingering(ctx)
+	ctx, cancel := fetch.Lingering(ctx)
 	defer cancel()
 	if err := l.o.Flush(ctx); err != nil {
 		return fmt.Errorf("flush the spool: %w", err)
@@ -86,8 +79,8 @@ func (l *link) flush(ctx context.Context) error {
 }
 
 // store waits for as long as the topic takes no messages; they go on ageing meanwhile.
-func (l *link) store(ctx context.Context, part string, arrivals []arrival, now clock) error {
-	patient, cancel := lingering(ctx)
+func (l *link) store(ctx context.Context, part string, arrivals []fetch.Message, now fetch.Clock) error {
+	patient, cancel := fetch.Lingering(ctx)
 	defer cancel()
 	for failures := 0; ; failures++ {
 		var messages []ingest.Message
@@ -109,7 +102,7 @@ func (l *link) store(ctx context.Context, part string, arrivals []arrival, now c
 			l.refused.Add(1)
 			l.skipped(&arrivals[0], outcome.Refused)
 			l.o.Commands.Flush()
-			l.log.Error("a message from the upstream cannot be stored and is skipped", "message", arrivals[0].place, "err", err)
+			l.log.Error("a message from the upstream cannot be stored and is skipped", "message", arrivals[0].Place, "err", err)
 			return nil
 		}
 		l.report(part, Blocked, fmt.Errorf("store in %s: %w", l.To, err))
@@ -127,26 +120,26 @@ func (l *link) put(ctx context.Context, messages []ingest.Message) (stored int, 
 	if err = l.o.Put(ctx, l.To, messages); err == nil {
 		stored = len(messages)
 	} else if after := l.loggedPosition(cursor); after != before {
-		stored = 1 + slices.IndexFunc(messages, func(m ingest.Message) bool { return m.Mark == after.mark(cursor) })
+		stored = 1 + slices.IndexFunc(messages, func(m ingest.Message) bool { return m.Mark == positionMark(cursor, after) })
 	}
 	l.stored.Add(int64(stored))
 	return stored, err
 }
 
 // sift counts the messages that are not to be stored, and returns the others in both forms.
-func (l *link) sift(arrivals []arrival, now clock) (kept []arrival, messages []ingest.Message) {
+func (l *link) sift(arrivals []fetch.Message, now fetch.Clock) (kept []fetch.Message, messages []ingest.Message) {
 	for _, a := range arrivals {
-		ttl, age := l.ttl(&a), now.since(a.stored)
+		ttl, age := l.TimeToLive(a.Properties), now.Since(a.Stored)
 		switch {
-		case a.properties[upstream.PropertyEdge] == l.o.Edge, slices.Contains(strings.Split(a.properties[PropertyVia], ","), l.o.Edge):
+		case a.Properties[upstream.PropertyEdge] == l.o.Edge, slices.Contains(strings.Split(a.Properties[PropertyVia], ","), l.o.Edge):
 			l.looped.Add(1)
 			l.skipped(&a, outcome.Missed)
 		case ttl > 0 && age >= ttl:
 			l.expired.Add(1)
 			l.skipped(&a, outcome.Expired)
-			l.log.Debug("the time to live of a message is over", "message", a.place, "age", age, "ttl", ttl)
+			l.log.Debug("the time to live of a message is over", "message", a.Place, "age", age, "ttl", ttl)
 		default:
-			kept, messages = append(kept, a), append(messages, l.local(&a, ttl-age, a.stored.Add(age)))
+			kept, messages = append(kept, a), append(messages, l.local(&a, ttl-age, a.Stored.Add(age)))
 		}
 	}
 	l.o.Commands.Flush() // before a later message moves the position past those that were skipped
@@ -155,9 +148,14 @@ func (l *link) sift(arrivals []arrival, now clock) (kept []arrival, messages []i
 
 // local makes the message to store. Properties that steer a broker are left out: the upstream
 // has acted on them, and here they would delay the message again or make it half a transaction.
-func (l *link) local(a *arrival, left time.Duration, upstreamNow time.Time) ingest.Message {
-	m, props := a.Message, maps.Clone(a.properties)
-	m.ID, m.OrderingKey = cmp.Or(props[message.PropertyUniqueKey], m.ID), cmp.Or(props[message.PropertyShardingKey], m.OrderingKey)
+func (l *link) local(a *fetch.Message, left time.Duration, upstreamNow time.Time) ingest.Message {
+	m := ingest.Message{Body: a.Body, Flag: a.Flag, SysFlag: a.SysFlag, BornTimestamp: a.BornTimestamp, QueueKey: a.QueueKey}
+	if a.Position.Known() {
+		m.Mark = l.markOf(a.Source, a.Position)
+	}
+	props := make(map[string]string, len(a.Properties))
+	maps.Copy(props, a.Properties)
+	m.ID, m.OrderingKey = cmp.Or(props[message.PropertyUniqueKey], a.ID), cmp.Or(props[message.PropertyShardingKey], a.OrderingKey)
 	m.Key, m.Tag = props[message.PropertyKeys], props[message.PropertyTags]
 	m.WaitedLevel, _ = strconv.Atoi(props[message.PropertyDelay])
 	props[PropertyFrom], props[PropertyVia] = l.Upstream, identity.Path(props[PropertyVia]).Fetched(l.o.Edge)
@@ -175,6 +173,6 @@ func (l *link) local(a *arrival, left time.Duration, upstreamNow time.Time) inge
 			m.Encoded = message.AppendProperty(m.Encoded, name, props[name])
 		}
 	}
-	m.Encoded = message.AppendProperty(m.Encoded, message.PropertyReplyToClient, a.replyTo)
+	m.Encoded = message.AppendProperty(m.Encoded, message.PropertyReplyToClient, l.replyClientID(a.ReplyTo))
 	return m
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -40,13 +41,13 @@ func TestTimeToLiveGoesByTheUpstreamsClockAndRunsWhileBlocked(t *testing.T) {
 				}
 				return nil
 			})
-			aged := func(age time.Duration, name, value string) arrival {
-				return arrival{stored: there.Add(-age), properties: map[string]string{name: value}}
+			aged := func(age time.Duration, name, value string) fetch.Message {
+				return fetch.Message{Stored: there.Add(-age), Properties: map[string]string{name: value}}
 			}
-			err := l.land(t.Context(), whole, []arrival{
+			err := l.Store(t.Context(), fetch.Whole, []fetch.Message{
 				aged(2*time.Hour, PropertyTTL, "9h"), aged(55*time.Minute, "", ""), aged(0, PropertyTTL, "1m"),
 				aged(0, message.PropertyTTL, "3000"), aged(29*time.Minute+time.Second, PropertyTTL, "junk"),
-			}, clock{there, time.Now()})
+			}, fetch.Clock{Said: there, At: time.Now()})
 			if s := l.status(); err != nil || s.Expired != 4 || s.Stored != 1 || s.State != Blocked {
 				t.Fatalf("%+v, %v", s, err)
 			}
@@ -59,12 +60,12 @@ func TestTimeToLiveGoesByTheUpstreamsClockAndRunsWhileBlocked(t *testing.T) {
 
 func TestCirclesEndAndPropertiesThatSteerABrokerStayBehind(t *testing.T) {
 	l, stored := testLink(0, func() error { return nil })
-	err := l.land(t.Context(), whole, []arrival{
-		{properties: map[string]string{"SLUICE_EDGE": "here"}},
-		{properties: map[string]string{"SLUICE_EDGE": "there", PropertyVia: "here,there"}},
-		{properties: map[string]string{PropertyVia: "there", PropertyFrom: "theirs", "shop": "7", "forged": "x\x02DELAY\x013",
+	err := l.Store(t.Context(), fetch.Whole, []fetch.Message{
+		{Properties: map[string]string{"SLUICE_EDGE": "here"}},
+		{Properties: map[string]string{"SLUICE_EDGE": "there", PropertyVia: "here,there"}},
+		{Properties: map[string]string{PropertyVia: "there", PropertyFrom: "theirs", "shop": "7", "forged": "x\x02DELAY\x013",
 			message.PropertyDelay: "3", message.PropertyTransactionPrepared: "true", message.PropertyUniqueKey: "id"}},
-	}, clock{})
+	}, fetch.Clock{})
 	if err != nil || l.status().Looped != 2 || len(*stored) != 1 {
 		t.Fatalf("%+v, %v", l.status(), err)
 	}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
-	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 )
 
 // underFormerIDs returns the link as it was under each earlier edge id, the latest first. Those links do not run.
@@ -24,11 +24,11 @@ func (l *link) underFormerIDs() (links []*link) {
 	return links
 }
 
-// inheritedCheckpoint returns where a source was before the edge got another id, and with it another group. The store
+// InheritedCheckpoint returns where a source was before the edge got another id, and with it another group. The store
 // has the commands up to there, so they must not be fetched again.
-func (l *link) inheritedCheckpoint(source string) (at checkpoints.Checkpoint, found bool) {
+func (l *link) InheritedCheckpoint(source string) (at fetch.Checkpoint, found bool) {
 	for _, former := range l.underFormerIDs() {
-		if at, found = former.storedCheckpoint(source); found {
+		if at, found = former.Checkpoint(source); found {
 			break
 		}
 	}

@@ -12,21 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/upstream"
 )
-
-const (
-	// batchSize is the most messages that are fetched and not acknowledged, of one queue.
-	batchSize = 32
-	// longPoll is how long an upstream holds a request when it has nothing.
-	longPoll = 20 * time.Second
-	// farewell is how long a stop waits to acknowledge what is stored.
-	farewell = 2 * time.Second
-)
-
-// whole is the part of a link that stands for all of it; the others are queues.
-const whole = ""
 
 // A link is a subscription at work.
 type link struct {
@@ -37,7 +25,8 @@ type link struct {
 	o    *Options
 	log  *slog.Logger
 
-	newStore bool // no downlink had subscribed when the link was made
+	fetcher  fetch.Fetcher // set by Set.Apply; nil if the upstream has no downlinks
+	newStore bool          // no downlink had subscribed when the link was made
 
 	sharing atomic.Int64 // number of links to the same upstream
 	topics  atomic.Int64 // number of those that match its pattern
@@ -57,12 +46,10 @@ type condition struct {
 	pending int64
 }
 
-var errConnecting = errors.New("not connected yet")
-
 func newLink(name string, sub Subscription, o *Options, before *link) *link {
-	first := condition{state: Offline, err: errConnecting}
+	first := condition{state: Offline, err: fetch.ErrConnecting}
 	l := &link{Subscription: sub, counts: new(counts), name: name, o: o, log: o.Logger.With("downlink", name),
-		parts: map[string]condition{whole: first}, worst: first, since: time.Now()}
+		parts: map[string]condition{fetch.Whole: first}, worst: first, since: time.Now()}
 	l.key = fmt.Sprintf("%s %s %s", sub.Upstream, sub.Group, cmp.Or(sub.pattern, sub.From))
 	l.newStore = o.Checkpoints.IsNew()
 	if before != nil {
@@ -71,24 +58,29 @@ func newLink(name string, sub Subscription, o *Options, before *link) *link {
 	return l
 }
 
+// A localEnd is a link as its driver sees it. The link cannot have the method Subscription, which is its field.
+type localEnd struct{ *link }
+
+func (e localEnd) Subscription() fetch.Subscription { return e.forDriver(e.name) }
+
+func (l *link) Logger() *slog.Logger   { return l.log }
+func (l *link) UpstreamDownlinks() int { return int(l.sharing.Load()) }
+
 func (l *link) run(ctx context.Context) {
-	switch up := l.Sender.(type) {
-	case rocketUpstream:
-		l.persist(ctx, whole, nil, func(ctx context.Context) error { return followRocketMQ(ctx, l, up) })
-	case natsUpstream:
-		l.persist(ctx, whole, nil, (&consumer{link: l, up: up}).session)
+	if l.fetcher != nil {
+		l.fetcher.Fetch(ctx, localEnd{l})
 	}
 }
 
-// persist calls attempt again and again until ctx ends, after pauses that grow while the
-// attempts are short and store nothing. A new master of c's cluster ends a pause; c may be nil.
-func (l *link) persist(ctx context.Context, part string, c *client.Client, attempt func(context.Context) error) {
+// Retry calls attempt again and again until ctx ends, after pauses that grow while the
+// attempts are short and store nothing. The channel from nextReroute, which may be nil, ends a pause.
+func (l *link) Retry(ctx context.Context, part string, nextReroute func() <-chan struct{}, attempt func(context.Context) error) {
 	backoff := upstream.Backoff{Min: l.MinBackoff, Max: l.MaxBackoff}
 	for failures := 0; ; failures++ {
 		began, stored := time.Now(), l.stored.Load()
 		var rerouted <-chan struct{}
-		if c != nil {
-			rerouted = c.MasterChanged()
+		if nextReroute != nil {
+			rerouted = nextReroute()
 		}
 		err := attempt(ctx)
 		if ctx.Err() != nil {
@@ -108,16 +100,23 @@ func (l *link) persist(ctx context.Context, part string, c *client.Client, attem
 	}
 }
 
-// lingering returns a context that ends a little later than ctx, so that a clean stop makes no doubles.
-func lingering(ctx context.Context) (context.Context, context.CancelFunc) {
-	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(farewell, cancel) })
-	return later, func() { stop(); cancel() }
+// Online notes that a part works, and how many messages wait for it upstream.
+func (l *link) Online(part string, pending int64) {
+	l.change(func() { l.parts[part] = condition{state: Online, pending: max(pending, 0)} })
 }
 
-// answered notes that a part works, and how many messages wait for it upstream.
-func (l *link) answered(part string, pending int64) {
-	l.change(func() { l.parts[part] = condition{state: Online, pending: max(pending, 0)} })
+func (l *link) Offline(part string, err error) { l.report(part, Offline, err) }
+
+func (l *link) RemovePart(part string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.parts, part)
+}
+
+func (l *link) Backlog() (pending int64, blocked bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.worst.pending, l.worst.state == Blocked
 }
 
 func (l *link) report(part string, state State, err error) {
@@ -131,7 +130,7 @@ func (l *link) change(parts func()) {
 	before, now := l.worst, condition{state: Online}
 	for _, part := range slices.Sorted(maps.Keys(l.parts)) {
 		c := l.parts[part]
-		if now.pending += c.pending; c.err != nil && (now.err == nil || errors.Is(now.err, errConnecting)) {
+		if now.pending += c.pending; c.err != nil && (now.err == nil || errors.Is(now.err, fetch.ErrConnecting)) {
 			now.state, now.err = c.state, c.err
 		}
 	}
@@ -141,7 +140,7 @@ func (l *link) change(parts func()) {
 	l.mu.Unlock()
 	switch {
 	case l.pattern != "" && l.pattern != l.From: // the pattern's link logs for all its topics
-	case errors.Is(now.err, errConnecting), now.state == before.state && !errors.Is(before.err, errConnecting):
+	case errors.Is(now.err, fetch.ErrConnecting), now.state == before.state && !errors.Is(before.err, fetch.ErrConnecting):
 	case now.state == Online:
 		l.log.Info("downlink is online", "upstream", l.Upstream, "group", l.Group)
 	default:

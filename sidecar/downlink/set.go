@@ -10,10 +10,12 @@ import (
 	"log/slog"
 	"maps"
 	"path"
+	"reflect"
 	"slices"
 	"sync"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
@@ -70,8 +72,7 @@ func New(o Options) (*Set, error) {
 // Check tells whether Apply can take the settings.
 func (s *Set) Check(to Settings) error {
 	for _, name := range slices.Sorted(maps.Keys(to)) {
-		sub := to[name]
-		if err := sub.withDefaults(name, s.o.Edge).check(); err != nil {
+		if _, err := to[name].prepare(name, s.o.Edge); err != nil {
 			return fmt.Errorf("downlink %s: %w", name, err)
 		}
 	}
@@ -85,17 +86,53 @@ func (s *Set) Apply(to Settings) {
 	defer s.mu.Unlock()
 	links, byUpstream := map[string]*link{}, map[string]int64{}
 	for name, sub := range to {
-		sub = sub.withDefaults(name, s.o.Edge)
+		sub, _ = sub.prepare(name, s.o.Edge) // it is checked
 		if links[name] = s.links[name]; links[name] == nil || links[name].Subscription != sub {
 			links[name] = newLink(name, sub, &s.o, links[name])
+			links[name].fetcher = sub.fetcher()
 		}
 		byUpstream[sub.Upstream]++
 	}
 	for _, l := range links {
 		l.sharing.Store(byUpstream[l.Upstream])
 	}
+	tellFetchers(s.links, links)
 	s.links = links
 	s.changed.Notify()
+}
+
+// tellFetchers gives the Fetcher of each sender its downlinks, by name. Those that have none left are told first.
+func tellFetchers(before, now map[string]*link) {
+	current := bySender(now)
+	for sender, links := range bySender(before) {
+		if current[sender] == nil {
+			links[0].fetcher.Use(nil)
+		}
+	}
+	for _, links := range current {
+		var downlinks []fetch.Downlink
+		for _, l := range links {
+			downlinks = append(downlinks, localEnd{l})
+		}
+		links[0].fetcher.Use(downlinks)
+	}
+}
+
+// bySender groups the links that have a Fetcher. The upstream's name stands for a Sender that cannot be a map key.
+func bySender(links map[string]*link) map[any][]*link {
+	groups := map[any][]*link{}
+	for _, name := range slices.Sorted(maps.Keys(links)) {
+		l := links[name]
+		if l.fetcher == nil {
+			continue
+		}
+		var sender any = l.Sender
+		if !reflect.ValueOf(sender).Comparable() {
+			sender = l.Upstream
+		}
+		groups[sender] = append(groups[sender], l)
+	}
+	return groups
 }
 
 func (s *Set) current() map[string]*link {
@@ -104,7 +141,7 @@ func (s *Set) current() map[string]*link {
 	return s.links
 }
 
-// Run has a goroutine for each downlink, and one more for each queue of a RocketMQ topic,
+// Run has a goroutine for each downlink, in which its driver fetches,
 // until ctx ends. It returns nil: what fails is tried again.
 func (s *Set) Run(ctx context.Context) error {
 	running := map[*link]func(){}
@@ -122,7 +159,7 @@ func (s *Set) Run(ctx context.Context) error {
 		s.forgetRemoved(links)
 		for _, l := range links {
 			if running[l] == nil {
-				running[l] = start(ctx, l.run)
+				running[l] = fetch.Start(ctx, l.run)
 			}
 		}
 		select {
@@ -146,14 +183,6 @@ func (s *Set) forgetRemoved(links map[string]*link) {
 		}
 	}
 	s.o.Checkpoints.Keep(keys)
-}
-
-// start runs f, and returns a function that ends it and waits.
-func start(ctx context.Context, f func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() { f(ctx) })
-	return func() { cancel(); running.Wait() }
 }
 
 // CountExpired counts a stored message that has expired before a reader got it, for the first downlink that can have stored it.

@@ -2,16 +2,11 @@ package downlink
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
-	"strings"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -26,6 +21,8 @@ type Subscription struct {
 	Stream string // NATS: the stream that has the subject
 	Group  string // the consumer group or durable consumer, this sidecar's alone; default sluice-<edge>-<name>
 
+	AddPrefix, RemovePrefix string // MQTT: what is put before, and first taken from, the topic of each message
+
 	// FromEnrollment starts a new group at the first join of the edge's id instead of the oldest message.
 	FromEnrollment bool
 
@@ -34,44 +31,43 @@ type Subscription struct {
 
 	MinBackoff, MaxBackoff time.Duration // see upstream.Backoff
 
-	pattern string // of RocketMQ topics: From, or the one that has matched From; else empty
+	pattern     string // of RocketMQ topics: From, or the one that has matched From; else empty
+	keepsTopics bool   // see fetch.Subscription
 }
 
-type rocketUpstream interface {
-	ShareClient(context.Context) (*upstream.SharedClient, error)
-}
-
-type natsUpstream interface {
-	Dial(context.Context) (*nats.Conn, error)
-}
-
-func (s Subscription) withDefaults(name, edge string) Subscription {
-	s.Group, s.To = cmp.Or(s.Group, identity.DownlinkGroup(edge, name)), cmp.Or(s.To, s.From)
-	if _, ok := s.Sender.(rocketUpstream); ok && strings.Contains(s.From, "*") {
-		s.pattern = s.From
+// fetcher returns the part of the upstream's driver that receives messages, or nil.
+func (s Subscription) fetcher() fetch.Fetcher {
+	if s.Sender == nil {
+		return nil
 	}
+	return upstream.Adapt(s.Sender).Features().Downlinks
+}
+
+// withDefaults sets the defaults that all kinds of upstream share.
+func (s Subscription) withDefaults(name, edge string) Subscription {
+	s.Group = cmp.Or(s.Group, identity.DownlinkGroup(edge, name))
 	return s
 }
 
-func (s Subscription) check() error {
-	if s.pattern != "" && s.To == s.From { // its topics must keep their names
-		s.From = strings.ReplaceAll(s.From, "*", "x")
-		s.To = s.From
+// prepare returns the subscription with all its defaults, and why it is invalid.
+func (s Subscription) prepare(name, edge string) (Subscription, error) {
+	s = s.withDefaults(name, edge)
+	fetcher := s.fetcher()
+	if fetcher == nil {
+		s.To = cmp.Or(s.To, s.From)
+		return s, cmp.Or(s.forDriver(name).Validate(), fmt.Errorf("there is no upstream %q that can be subscribed to", s.Upstream))
 	}
-	if err := cmp.Or(message.ValidateTopic(s.To), message.ValidateGroup(s.Group)); err != nil {
-		return err
+	p, err := fetcher.Prepare(s.forDriver(name))
+	s.From, s.To, s.Tags, s.Stream, s.Group = p.From, p.To, p.Tags, p.Stream, p.Group
+	s.AddPrefix, s.RemovePrefix, s.FromEnrollment = p.AddPrefix, p.RemovePrefix, p.FromEnrollment
+	s.pattern, s.keepsTopics = p.Pattern, p.KeepsTopics
+	return s, cmp.Or(err, p.Validate())
+}
+
+func (s Subscription) forDriver(name string) fetch.Subscription {
+	return fetch.Subscription{
+		Name: name, Upstream: s.Upstream, From: s.From, To: s.To, Tags: s.Tags, Stream: s.Stream, Group: s.Group,
+		AddPrefix: s.AddPrefix, RemovePrefix: s.RemovePrefix, FromEnrollment: s.FromEnrollment,
+		Pattern: s.pattern, KeepsTopics: s.keepsTopics,
 	}
-	if message.IsSystemTopic(s.To) {
-		return fmt.Errorf("%s is a topic of the broker's own", s.To)
-	}
-	switch s.Sender.(type) {
-	case rocketUpstream:
-		return message.ValidateTopic(s.From)
-	case natsUpstream:
-		if s.Stream == "" || s.From == "" {
-			return errors.New("a stream and a subject must be given")
-		}
-		return nil
-	}
-	return fmt.Errorf("there is no upstream %q that can be subscribed to", s.Upstream)
 }

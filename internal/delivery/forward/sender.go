@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/observe/health"
@@ -48,6 +49,8 @@ type Features struct {
 	UseSecret func(secret string)
 	// Link carries all connections to the upstream, those of downlinks too.
 	Link *link.Link
+	// Downlinks receives messages from the upstream. It is nil for a kind that has no downlinks.
+	Downlinks fetch.Fetcher
 
 	// Probe asks the upstream whether it accepts the Sender's credentials.
 	Probe func(ctx context.Context) error

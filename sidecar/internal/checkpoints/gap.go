@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -14,12 +15,12 @@ var downlinkGap = health.Kind{Code: "downlink-gap", Severity: health.Degraded,
 // A Cause says why a downlink lacks messages. It is also the cause of the gap record.
 type Cause string
 
-// The causes.
+// The causes; see package fetch.
 const (
-	Deleted  Cause = "source-deleted" // the upstream deleted them before they were fetched
-	Lost     Cause = "source-lost"    // the upstream has lost the end of its queue or stream
-	Moved    Cause = "group-moved"    // the group is past them, and the broker cannot say whether by a reset
-	Replaced Cause = "store-replaced" // the group has fetched them into another store, which may not have forwarded them
+	Deleted  = Cause(fetch.Deleted)
+	Lost     = Cause(fetch.Lost)
+	Moved    = Cause(fetch.Moved)
+	Replaced = Cause(fetch.Replaced)
 )
 
 // A Gap describes upstream messages that a downlink will not get.

@@ -3,11 +3,12 @@ package tracking
 import (
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // Property holds the Stamp of a stored command. No producer can set it.
-const Property = "SLUICE_COMMAND"
+const Property = fetch.PropertyCommand
 
 // A Stamp ties a command and its copies to its place at the core, as "SOURCE:GENERATION:FROM:TO". The command is the
 // last message in [FROM, TO), and the others were for other edges, so consecutive commands form one range.

@@ -164,7 +164,7 @@ func (s *Driver) Features() forward.Features {
 		Destination: s.Destination(), Pipelined: true, UseLedger: s.UseLedger, Link: s.link,
 		Probe: s.Probe, Verify: s.Verify, Queues: s.Queues, CanDelay: s.CanDelay, Rerouted: s.Rerouted, Tally: s.Tally,
 		Rate: s.rate.Load, Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
-		UseAgent: func(a fleet.Agent) { s.agent = a }, Denial: s.denial,
+		UseAgent: func(a fleet.Agent) { s.agent = a }, Denial: s.denial, Downlinks: NewFetcher(s),
 	}
 }
 

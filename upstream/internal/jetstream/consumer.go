@@ -1,4 +1,4 @@
-package downlink
+package jetstream
 
 import (
 	"cmp"
@@ -14,11 +14,14 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 )
 
 const (
+	// pullBatch is the most messages that are fetched and not acknowledged.
+	pullBatch = 32
+	// longPoll is how long the server holds a pull request when it has nothing.
+	longPoll = 20 * time.Second
 	// ackWait is after how long the server delivers again what was lost with a connection.
 	ackWait = 10 * time.Second
 	// callTimeout is long, for on a slow link an answer waits behind messages.
@@ -39,16 +42,17 @@ const (
 // lost only after ackWait. So nothing is stored until all messages that the server counts as
 // unacknowledged are at hand; they are then put in order.
 type consumer struct {
-	*link
-	up natsUpstream
+	fetch.Downlink
+	fetch.Subscription
+	fetcher fetcher
 
 	// landed has the store times, by sequence, of the last batch: its acknowledgements may be lost.
 	landed map[uint64]time.Time
-	source string                 // names the stream; "" before the first connection
-	at     checkpoints.Checkpoint // after the highest sequence that was stored or skipped
-	last   position               // of the last message that was stored or skipped
+	source string           // names the stream; "" before the first connection
+	at     fetch.Checkpoint // after the highest sequence that was stored or skipped
+	last   fetch.Position   // of the last message that was stored or skipped
 	// recovered is the position that the log had at the start, until the first batch is stored.
-	recovered position
+	recovered fetch.Position
 
 	unfiltered jetstream.Stream // the session's stream if all its messages are for this downlink, else nil
 
@@ -62,7 +66,7 @@ type delivery struct {
 }
 
 func (c *consumer) session(ctx context.Context) error {
-	patient, cancel := lingering(ctx)
+	patient, cancel := fetch.Lingering(ctx)
 	defer cancel()
 	ctx, lost := context.WithCancelCause(ctx)
 	defer lost(nil)
@@ -80,25 +84,22 @@ func (c *consumer) session(ctx context.Context) error {
 
 // load reads the position from the store.
 func (c *consumer) load(source string) {
-	c.source, c.last, c.recovered = source, c.loadPosition(source), c.loggedPosition(c.cursorOf(source))
-	if at, subscribed := c.storedCheckpoint(source); subscribed {
-		c.at = checkpoints.Checkpoint{Next: at.Next, Consumer: at.Consumer}
+	c.source, c.last, c.recovered = source, c.LoadPosition(source), c.LastStored(source)
+	if at, subscribed := c.Checkpoint(source); subscribed {
+		c.at = fetch.Checkpoint{Next: at.Next, Consumer: at.Consumer}
 	}
-}
-
-// A connectionSharer lends its own connection while it runs, and otherwise returns nil.
-type connectionSharer interface {
-	Share(ctx context.Context, onError func(error)) (conn *nats.Conn, release func(), err error)
 }
 
 // connect returns the sender's connection, or else a new one. onError gets its asynchronous errors and its end.
 func (c *consumer) connect(ctx context.Context, onError func(error)) (conn *nats.Conn, release func(), err error) {
-	if sharer, ok := upstream.Adapt(c.Sender).(connectionSharer); ok {
-		if conn, release, err = sharer.Share(ctx, onError); conn != nil || err != nil {
+	if c.fetcher.share != nil {
+		conn, release, err = c.fetcher.share(ctx, onError)
+		if conn != nil || err != nil {
 			return conn, release, err
 		}
 	}
-	if conn, err = c.up.Dial(ctx); err != nil {
+	conn, err = c.fetcher.up.Dial(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	conn.SetClosedHandler(func(*nats.Conn) { onError(nats.ErrConnectionClosed) })
@@ -145,7 +146,7 @@ func deniable[T any](ctx context.Context, c *consumer, tokens string, request fu
 
 // apiPrefix returns the prefix of JetStream API subjects in the upstream's domain.
 func (c *consumer) apiPrefix() string {
-	if up, ok := c.up.(interface{ Domain() string }); ok && up.Domain() != "" {
+	if up, ok := c.fetcher.up.(interface{ Domain() string }); ok && up.Domain() != "" {
 		return "$JS." + up.Domain() + ".API."
 	}
 	return jetstream.DefaultAPIPrefix
@@ -183,25 +184,26 @@ func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer, in *i
 		if err != nil {
 			return err
 		}
-		c.answered(whole, int64(info.NumPending)+int64(info.NumAckPending))
+		c.Online(fetch.Whole, int64(info.NumPending)+int64(info.NumAckPending))
 		now, config := clockOf(info), info.Config
 		want := info.NumAckPending - len(in.held)
 		if want <= 0 || in.full() {
 			if want > 0 {
-				c.log.Warn("cannot hold all unacknowledged messages in memory; storing some out of order", "unacknowledged", info.NumAckPending)
+				c.Logger().Warn("cannot hold all unacknowledged messages in memory; storing some out of order", "unacknowledged", info.NumAckPending)
 			}
 			if err := c.settle(ctx, in.held, want <= 0, now); err != nil {
 				return err
 			}
 			clear(in.held)
-			c.answered(whole, int64(info.NumPending))
-			want = int(min(max(info.NumPending, 1), batchSize))
-		} else if !in.redelivering && atMost(batchSize+1, config.MaxAckPending) > batchSize {
+			c.Online(fetch.Whole, int64(info.NumPending))
+			want = int(min(max(info.NumPending, 1), pullBatch))
+		} else if !in.redelivering && atMost(pullBatch+1, config.MaxAckPending) > pullBatch {
 			// The server would fill each pull with new messages until the lost ones are due.
 			if err := in.receive(ctx, want, config.AckWait+time.Second); err != nil {
 				return err
 			}
-			if want = info.NumAckPending - len(in.held); want <= 0 {
+			want = info.NumAckPending - len(in.held)
+			if want <= 0 {
 				continue
 			}
 		}
@@ -218,21 +220,22 @@ func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer, in *i
 			return err
 		}
 		// No more is asked for than the link carries in a few seconds.
-		if size = min(2*size, batchSize); time.Since(began) > min(ackWait, config.AckWait)/4 {
+		size = min(2*size, pullBatch)
+		if time.Since(began) > min(ackWait, config.AckWait)/4 {
 			size = 1
 		}
 	}
 }
 
 // clockOf returns the server's clock. Servers before 2.10 do not tell their time.
-func clockOf(info *jetstream.ConsumerInfo) clock {
-	return clock{cmp.Or(info.TimeStamp, time.Now()), time.Now()}
+func clockOf(info *jetstream.ConsumerInfo) fetch.Clock {
+	return fetch.Clock{Said: cmp.Or(info.TimeStamp, time.Now()), At: time.Now()}
 }
 
 // awaitMessage pulls until a message arrives or the server does not respond.
 func (c *consumer) awaitMessage(ctx context.Context, in *inbox, maxExpires time.Duration) error {
 	for {
-		expired, err := in.pull(ctx, 1, atMost(idlePull*time.Duration(c.sharing.Load()), maxExpires))
+		expired, err := in.pull(ctx, 1, atMost(idlePull*time.Duration(c.UpstreamDownlinks()), maxExpires))
 		if err != nil || !expired {
 			return err
 		}
@@ -249,8 +252,8 @@ func atMost[T int | time.Duration](n T, limits ...T) T {
 	return n
 }
 
-func (d delivery) position() position {
-	return position{offset: int64(d.meta.Sequence.Stream), stored: d.meta.Timestamp.UnixNano()}
+func (d delivery) position() fetch.Position {
+	return fetch.Position{Offset: int64(d.meta.Sequence.Stream), Stored: d.meta.Timestamp.UnixNano()}
 }
 
 // isStored reports whether only the acknowledgement of a message was lost: with a connection, or in a crash of either
@@ -258,44 +261,44 @@ func (d delivery) position() position {
 // it again.
 func (c *consumer) isStored(d delivery) bool {
 	at := d.position()
-	upTo := func(last position) bool { return at.offset <= last.offset && at.stored <= last.stored }
+	upTo := func(last fetch.Position) bool { return at.Offset <= last.Offset && at.Stored <= last.Stored }
 	return c.landed[d.meta.Sequence.Stream].Equal(d.meta.Timestamp) ||
 		d.meta.NumDelivered > 1 && upTo(c.recovered) ||
-		at.offset < c.at.Next && upTo(c.loggedPosition(c.cursorOf(c.source)))
+		at.Offset < c.at.Next && upTo(c.LastStored(c.source))
 }
 
 // take stores a batch that is in the order of its stream, and saves the position. Only if the batch is complete, which
 // means that no other message is unacknowledged, does it get marks: a mark says that all earlier messages are stored.
-func (c *consumer) take(ctx context.Context, batch []delivery, complete bool, now clock) error {
+func (c *consumer) take(ctx context.Context, batch []delivery, complete bool, now fetch.Clock) error {
 	landed := map[uint64]time.Time{}
-	var arrivals []arrival
+	var messages []fetch.Message
 	for _, d := range batch {
 		landed[d.meta.Sequence.Stream] = d.meta.Timestamp
 		// The filter of a consumer that cannot be updated may be wider than From.
 		if c.isStored(d) || !subjectsOverlap(c.From, d.Subject) {
 			continue
 		}
-		a := d.arrival(c.name)
+		m := d.message(c.Name)
 		if complete {
-			a.Mark = c.markOf(c.source, d.position())
+			m.Source, m.Position = c.source, d.position()
 		}
-		arrivals = append(arrivals, a)
+		messages = append(messages, m)
 	}
-	if err := c.land(ctx, whole, arrivals, now); err != nil {
-		stored, _ := c.storedCheckpoint(c.source) // it may have a part of the batch
+	if err := c.Store(ctx, fetch.Whole, messages, now); err != nil {
+		stored, _ := c.Checkpoint(c.source) // it may have a part of the batch
 		c.at.Next = max(c.at.Next, stored.Next)
 		return err
 	}
 	c.landed, c.last = landed, batch[len(batch)-1].position()
-	c.at.Next = max(c.at.Next, c.last.offset+1)
+	c.at.Next = max(c.at.Next, c.last.Offset+1)
 	if complete {
-		c.recovered = position{}
+		c.recovered = fetch.Position{}
 	}
-	return c.save(ctx, c.source, c.at)
+	return c.Save(ctx, c.source, c.at)
 }
 
 // settle stores messages as take does, and acknowledges them.
-func (c *consumer) settle(ctx context.Context, held map[uint64]delivery, complete bool, now clock) error {
+func (c *consumer) settle(ctx context.Context, held map[uint64]delivery, complete bool, now fetch.Clock) error {
 	if len(held) == 0 {
 		return nil
 	}
@@ -315,7 +318,7 @@ func (c *consumer) settle(ctx context.Context, held map[uint64]delivery, complet
 			return err
 		}
 	}
-	ctx, cancel := lingering(ctx)
+	ctx, cancel := fetch.Lingering(ctx)
 	defer cancel()
 	ctx, expire := context.WithTimeout(ctx, callTimeout)
 	defer expire()

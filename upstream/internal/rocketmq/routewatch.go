@@ -1,4 +1,4 @@
-package downlink
+package rocketmq
 
 import (
 	"context"

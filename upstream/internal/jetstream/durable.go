@@ -1,4 +1,4 @@
-package downlink
+package jetstream
 
 import (
 	"context"
@@ -49,7 +49,7 @@ func (c *consumer) openDurable(ctx context.Context, js jetstream.JetStream) (jet
 	case !slices.ContainsFunc(filtersOf(config), func(filter string) bool { return subjectsOverlap(filter, c.From) }):
 		return nil, fmt.Errorf("its filter %v excludes %s and cannot be updated: %w", filtersOf(config), c.From, err)
 	}
-	c.log.Warn("cannot update the consumer; using its own filter and max_deliver",
+	c.Logger().Warn("cannot update the consumer; using its own filter and max_deliver",
 		"filter", filtersOf(config), "max_deliver", config.MaxDeliver, "err", err)
 	return durable, nil
 }
@@ -57,9 +57,9 @@ func (c *consumer) openDurable(ctx context.Context, js jetstream.JetStream) (jet
 // createDurable creates the consumer. If the server has dropped an earlier one, the new consumer
 // starts after the last message.
 func (c *consumer) createDurable(ctx context.Context, js jetstream.JetStream) (jetstream.Consumer, error) {
-	config := jetstream.ConsumerConfig{Durable: c.Group, FilterSubject: c.From, AckWait: ackWait, MaxAckPending: batchSize, MaxDeliver: -1}
-	if c.last.known() { // by time, because sequences restart when a stream is recreated
-		start := time.Unix(0, c.last.stored+1).UTC()
+	config := jetstream.ConsumerConfig{Durable: c.Group, FilterSubject: c.From, AckWait: ackWait, MaxAckPending: pullBatch, MaxDeliver: -1}
+	if c.last.Known() { // by time, because sequences restart when a stream is recreated
+		start := time.Unix(0, c.last.Stored+1).UTC()
 		config.DeliverPolicy, config.OptStartTime = jetstream.DeliverByStartTimePolicy, &start
 	}
 	for {

@@ -1,57 +1,48 @@
-package downlink
+package rocketmq
 
 import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"path"
+	"math/rand/v2"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
-	"github.com/sluicemq/sluice/sidecar/internal/tracking"
-	"github.com/sluicemq/sluice/upstream"
 )
 
-// A reporter tells a core what has become of the commands from one of its queues. The report is the body of each commit.
+// An outcomeReporter tells a core what has become of the commands from one of its queues. The report is the body of each commit.
 // When a state changes later, the last commit is repeated.
-type reporter struct {
-	source *tracking.Source
-	send   func(ctx context.Context, offset int64, report []byte) (*protocol.Command, error)
+type outcomeReporter struct {
+	commands fetch.Commands
+	send     func(ctx context.Context, offset int64, report []byte) (*protocol.Command, error)
 
 	mu       longlock.Mutex // keeps the commits in order
-	at       checkpoints.Checkpoint
+	at       fetch.Checkpoint
 	accepted []byte // the last report; nil unless the broker keeps reports and at is the puller's position
-}
-
-// TakesCommands reports whether a downlink reads the topic of commands from an upstream.
-func (s *Set) TakesCommands(upstream string) bool {
-	for _, l := range s.current() {
-		if matched, _ := path.Match(l.From, enroll.CommandTopic); matched && l.Upstream == upstream {
-			return true
-		}
-	}
-	return false
 }
 
 // startReports begins the reports of a session that reads commands, and returns the function that ends them.
 func (p *puller) startReports(ctx context.Context) (stop func()) {
 	p.reporter = nil
-	if p.From != enroll.CommandTopic || p.pattern != "" || p.o.Commands == nil {
+	if p.From != enroll.CommandTopic || p.Pattern != "" {
 		return func() {}
 	}
-	if p.source == nil {
-		p.source = p.o.Commands.Source(p.cursorOf(p.part).String(), p.To, p.Tags, p.at.Next)
+	if p.commands == nil {
+		p.commands = p.TrackCommands(p.part, p.at.Next)
+		if p.commands == nil {
+			return func() {}
+		}
 		p.moved(p.at.Next)
 	}
-	p.reporter = &reporter{source: p.source, send: func(ctx context.Context, offset int64, report []byte) (*protocol.Command, error) {
+	p.reporter = &outcomeReporter{commands: p.commands, send: func(ctx context.Context, offset int64, report []byte) (*protocol.Command, error) {
 		return p.client.CommitWithBody(ctx, p.Group, p.queue, offset, report)
 	}}
-	return start(ctx, p.reporter.run)
+	return fetch.Start(ctx, p.reporter.run)
 }
 
 // moved records that the position has changed from an offset without a read.
@@ -61,24 +52,24 @@ func (p *puller) moved(from int64) {
 		defer r.mu.Unlock()
 		r.accepted = nil
 	}
-	p.source.Moved(from, p.at.Next)
-	p.o.Commands.Flush()
+	if p.commands != nil {
+		p.commands.Moved(from, p.at.Next)
+	}
 	p.stamped = p.at.Next
 }
 
-// stamp gives each command its tracking.Stamp, and returns the offset after the last one.
-func (p *puller) stamp(arrivals []arrival) (end int64) {
+// stamp gives each command its stamp, clears that of any other message, and returns the offset after the last message.
+func (p *puller) stamp(messages []fetch.Message) (end int64) {
 	end = p.stamped
-	for _, a := range arrivals {
-		a.properties[tracking.Property] = string(p.source.Stamp(end, a.Mark.Sequence+1))
-		end = a.Mark.Sequence + 1
+	for _, m := range messages {
+		stamp := ""
+		if p.commands != nil {
+			stamp = p.commands.Stamp(end, m.Position.Offset+1)
+		}
+		m.Properties[fetch.PropertyCommand] = stamp
+		end = m.Position.Offset + 1
 	}
 	return end
-}
-
-// skipped records why a command is not stored.
-func (l *link) skipped(a *arrival, state outcome.State) {
-	l.o.Commands.End(tracking.Stamp(a.properties[tracking.Property]), state)
 }
 
 // commitOffset makes the position, which is durable, the group's offset.
@@ -93,12 +84,12 @@ func (p *puller) commitOffset(ctx context.Context) error {
 	return r.sendLocked(ctx)
 }
 
-func (r *reporter) sendLocked(ctx context.Context) error {
+func (r *outcomeReporter) sendLocked(ctx context.Context) error {
 	var stored int64
 	if r.at.Epoch.End == r.at.Next {
 		stored = r.at.Epoch.Stored
 	}
-	report, _ := json.Marshal(r.source.ReportAt(r.at.Next, stored)) // it has only numbers
+	report, _ := json.Marshal(r.commands.ReportAt(r.at.Next, stored)) // it has only numbers
 	if bytes.Equal(report, r.accepted) {
 		return nil
 	}
@@ -112,16 +103,17 @@ func (r *reporter) sendLocked(ctx context.Context) error {
 	return nil
 }
 
-func (r *reporter) run(ctx context.Context) {
-	for wake.SleepOr(ctx, wake.Forever, r.source.Changed()) {
+func (r *outcomeReporter) run(ctx context.Context) {
+	for wake.SleepOr(ctx, wake.Forever, r.commands.Changed()) {
 		for failures := 0; ctx.Err() == nil && r.repeat(ctx) != nil; failures++ {
-			wake.Sleep(ctx, upstream.Backoff{Min: time.Second, Max: time.Minute}.Delay(failures))
+			ceiling := wake.Backoff{Min: time.Second, Max: time.Minute}.Base(failures)
+			wake.Sleep(ctx, rand.N(ceiling))
 		}
 	}
 }
 
 // repeat sends nothing to other brokers than Sluice's, where a commit could undo an operator's reset.
-func (r *reporter) repeat(ctx context.Context) error {
+func (r *outcomeReporter) repeat(ctx context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.accepted == nil {

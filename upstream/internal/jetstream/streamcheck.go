@@ -1,4 +1,4 @@
-package downlink
+package jetstream
 
 import (
 	"context"
@@ -10,10 +10,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 )
 
-var errNoLeader = errors.New("the stream has no leader")
+var errStreamLeaderless = errors.New("the stream has no leader")
 
 // resume compares the position with the consumer and the stream, at the start of a session.
 func (c *consumer) resume(ctx context.Context, js jetstream.JetStream, info *jetstream.ConsumerInfo) error {
@@ -25,12 +25,12 @@ func (c *consumer) resume(ctx context.Context, js jetstream.JetStream, info *jet
 	c.unfiltered = nil
 	err := c.checkStream(ctx, js, info, adopted)
 	if errors.Is(err, nats.ErrPermissionViolation) {
-		c.log.Warn("cannot read the stream; messages that it has deleted, or that a restore of this edge has undone, go unnoticed", "err", err)
+		c.Logger().Warn("cannot read the stream; messages that it has deleted, or that a restore of this edge has undone, go unnoticed", "err", err)
 	} else if err != nil {
 		return err
 	}
 	c.at.Consumer = info.Created.UnixNano()
-	return c.save(ctx, c.source, c.at)
+	return c.Save(ctx, c.source, c.at)
 }
 
 // checkStream reports what the stream has lost or deleted, and fetches what only the store lacks.
@@ -44,13 +44,13 @@ func (c *consumer) checkStream(ctx context.Context, js jetstream.JetStream, info
 	described := stream.CachedInfo()
 	switch state := described.State; {
 	case described.Cluster != nil && described.Cluster.Leader == "": // a replica has responded, and may be behind
-		return errNoLeader
+		return errStreamLeaderless
 	case !mayHold(&described.Config, c.From) && info.NumPending == 0 && info.NumAckPending == 0:
 		return fmt.Errorf("the stream has the subjects %v, but not %s; set the downlink's stream to the one that has it", described.Config.Subjects, c.From)
 	case adopted:
 		c.at.Next = max(c.at.Next, int64(state.FirstSeq))
 	case c.at.Next > int64(state.LastSeq)+1:
-		c.reportGap(checkpoints.Lost, 0)
+		c.ReportGap(fetch.Lost, 0)
 		c.at.Next = int64(state.LastSeq) + 1
 	}
 	if !slices.ContainsFunc(filtersOf(info.Config), func(filter string) bool { return subjectCovers(filter, c.From) }) {
@@ -79,7 +79,7 @@ func (c *consumer) wantsAll(config *jetstream.StreamConfig) bool {
 // passDeleted reports the messages from the position up to a sequence as deleted.
 func (c *consumer) passDeleted(before uint64) {
 	if n := int64(before) - c.at.Next; n > 0 {
-		c.reportGap(checkpoints.Deleted, n)
+		c.ReportGap(fetch.Deleted, n)
 		c.at.Next += n
 	}
 }
@@ -113,12 +113,12 @@ func (c *consumer) refetch(ctx context.Context, stream jetstream.Stream, info *j
 
 // checkSequences reports the gaps that the sequences of a sorted batch show.
 func (c *consumer) checkSequences(ctx context.Context, batch []delivery) error {
-	logged := c.loggedPosition(c.cursorOf(c.source))
+	logged := c.LastStored(c.source)
 	for _, d := range batch {
-		if at := d.position(); at.offset < c.at.Next && at.offset <= logged.offset && at.stored > logged.stored {
-			c.reportGap(checkpoints.Lost, 0) // a newer message has a used sequence
-			c.at.Next = at.offset
-			return c.save(ctx, c.source, c.at)
+		if at := d.position(); at.Offset < c.at.Next && at.Offset <= logged.Offset && at.Stored > logged.Stored {
+			c.ReportGap(fetch.Lost, 0) // a newer message has a used sequence
+			c.at.Next = at.Offset
+			return c.Save(ctx, c.source, c.at)
 		}
 	}
 	if first := batch[0].meta.Sequence.Stream; c.unfiltered != nil && int64(first) > c.at.Next {

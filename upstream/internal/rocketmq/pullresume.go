@@ -1,15 +1,15 @@
-package downlink
+package rocketmq
 
 import (
 	"context"
 	"errors"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 )
 
 var errNoMaster = errors.New("waiting for the broker's master to say where the queue continues")
@@ -17,8 +17,8 @@ var errNoMaster = errors.New("waiting for the broker's master to say where the q
 // subscribe sets the position at the puller's start. The group's offset counts only if the store has no checkpoint,
 // because the downlink or the store is new, or an earlier release has run it.
 func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
-	at, subscribed := p.storedCheckpoint(p.part)
-	first, _ := p.storedCheckpoint(partOf(protocol.MessageQueue{BrokerName: p.queue.BrokerName}))
+	at, subscribed := p.Checkpoint(p.part)
+	first, _ := p.Checkpoint(partOf(protocol.MessageQueue{BrokerName: p.queue.BrokerName}))
 	added := !route.Static() && first.Queues > 0 && p.queue.QueueID >= first.Queues // since the subscription, which covers all of it
 	if subscribed || added {
 		p.at = at
@@ -27,7 +27,7 @@ func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 	if p.master == "" {
 		return errNoMaster
 	}
-	inherited, inherits := p.inheritedCheckpoint(p.part)
+	inherited, inherits := p.InheritedCheckpoint(p.part)
 	start, known, err := p.groupOffset(ctx, p.FromEnrollment && !inherits)
 	if err != nil {
 		return err
@@ -43,9 +43,9 @@ func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 		}
 		start = r.Min
 	}
-	p.at = p.loadPosition(partOf(p.queue)).checkpoint()                        // earlier releases name a static queue by its leader too
-	if p.pattern != "" && p.newStore && known && start > 0 && p.at.Next == 0 { // a relay's store is the only way on for what it has fetched
-		p.reportGap(checkpoints.Replaced, 0)
+	p.at = p.LoadPosition(partOf(p.queue)).Checkpoint()                            // earlier releases name a static queue by its leader too
+	if p.Pattern != "" && p.StoreIsNew() && known && start > 0 && p.at.Next == 0 { // a relay's store is the only way on for what it has fetched
+		p.ReportGap(fetch.Replaced, 0)
 	}
 	p.at.Next = max(p.at.Next, start)
 	for _, q := range route.Read {
@@ -91,9 +91,9 @@ func (p *puller) redirect(ctx context.Context, r client.CheckedPull) error {
 	}
 	switch {
 	case r.Diverged:
-		p.reportGap(checkpoints.Lost, 0)
+		p.ReportGap(fetch.Lost, 0)
 	case r.Next == r.Min && p.at.Next < r.Min: // a reset to the first message does not bring back deleted ones
-		p.reportGap(checkpoints.Deleted, r.Min-p.at.Next)
+		p.ReportGap(fetch.Deleted, r.Min-p.at.Next)
 	}
 	p.moveTo(r.Next, r.Epoch)
 	return nil
@@ -102,7 +102,8 @@ func (p *puller) redirect(ctx context.Context, r client.CheckedPull) error {
 // deletedAfterReading reports whether a queue has diverged only because a topic of a pattern was deleted while a
 // pull waited at its end. That is no gap.
 func (p *puller) deletedAfterReading(ctx context.Context) bool {
-	if p.pattern == "" || p.master == "" || p.status().Pending > 0 {
+	pending, _ := p.Backlog()
+	if p.Pattern == "" || p.master == "" || pending > 0 {
 		return false
 	}
 	_, err := p.peek(ctx, 0)
@@ -124,6 +125,6 @@ func (p *puller) confirmMaster(ctx context.Context) error {
 }
 
 func (p *puller) moveTo(offset int64, epoch queueepoch.Epoch) {
-	p.log.Info("the downlink continues at another offset", "queue", p.part, "from", p.at.Next, "to", offset)
+	p.Logger().Info("the downlink continues at another offset", "queue", p.part, "from", p.at.Next, "to", offset)
 	p.at.Next, p.at.Epoch = offset, epoch
 }

@@ -1,4 +1,4 @@
-package downlink
+package jetstream
 
 import (
 	"context"
@@ -72,5 +72,5 @@ func (in *inbox) full() bool {
 	for _, d := range in.held {
 		size += d.Size() + overhead
 	}
-	return len(in.held) > batchSize && size > maxHeldBytes
+	return len(in.held) > pullBatch && size > maxHeldBytes
 }

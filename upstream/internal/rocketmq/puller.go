@@ -1,4 +1,4 @@
-package downlink
+package rocketmq
 
 import (
 	"context"
@@ -9,17 +9,17 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
-	"github.com/sluicemq/sluice/sidecar/internal/tracking"
-	"github.com/sluicemq/sluice/upstream"
 )
 
 const (
+	// pullBatch is the most messages of one queue that are fetched and not committed.
+	pullBatch = 32
+
 	clockInterval = 10 * time.Second // for which a reading of a broker's clock is used
 	// unnoticedRestart is the time without a pull in flight in which a broker could restart.
 	unnoticedRestart = time.Second
@@ -31,23 +31,10 @@ const (
 	shortHold = 100 * time.Second
 )
 
-// followRocketMQ reads the link's topic, or those of its pattern.
-func followRocketMQ(ctx context.Context, l *link, up rocketUpstream) error {
-	c, err := up.ShareClient(ctx)
-	if err != nil {
-		return err
-	}
-	defer c.Release() // after the last commits
-	if l.pattern == "" {
-		return followTopic(ctx, l, c, newRouteWatch(c.Client, l.From))
-	}
-	followPattern(ctx, l, c)
-	return ctx.Err()
-}
-
 // followTopic reads all queues of a RocketMQ topic. It pulls and commits under the group's
 // name without joining it: there is nobody to share queues with.
-func followTopic(ctx context.Context, l *link, c *upstream.SharedClient, routes *routeWatch) error {
+func followTopic(ctx context.Context, d fetch.Downlink, c *SharedClient, routes *routeWatch) error {
+	sub := d.Subscription()
 	running := map[protocol.MessageQueue]func(){}
 	defer func() {
 		for _, stop := range running {
@@ -59,7 +46,7 @@ func followTopic(ctx context.Context, l *link, c *upstream.SharedClient, routes 
 		if err != nil {
 			return err
 		} else if len(route.Read) == 0 {
-			return fmt.Errorf("topic %s has no queue that may be read", l.From)
+			return fmt.Errorf("topic %s has no queue that may be read", sub.From)
 		}
 		for mq, stop := range running {
 			if !slices.Contains(route.Read, mq) {
@@ -70,15 +57,15 @@ func followTopic(ctx context.Context, l *link, c *upstream.SharedClient, routes 
 		}
 		for _, mq := range route.Read {
 			if running[mq] == nil {
-				p := &puller{link: l, client: c, routes: routes, queue: mq, part: partOf(mq), committed: noCommit}
+				p := &puller{Downlink: d, Subscription: sub, client: c, routes: routes, queue: mq, part: partOf(mq), committed: noCommit}
 				if route.Static() { // the position and the local queue stay when the queue moves
 					p.part = fmt.Sprintf("(static)/%d", mq.QueueID)
 				}
-				l.report(p.part, Offline, errConnecting)
-				running[mq] = start(ctx, p.run)
+				d.Offline(p.part, fetch.ErrConnecting)
+				running[mq] = fetch.Start(ctx, p.run)
 			}
 		}
-		l.answered(whole, 0)
+		d.Online(fetch.Whole, 0)
 		if !routes.wait(ctx) {
 			return ctx.Err()
 		}
@@ -92,32 +79,31 @@ const noCommit = -1
 
 // A puller reads one queue. One whose broker is away does not hold up the others.
 type puller struct {
-	*link
-	client *upstream.SharedClient
+	fetch.Downlink
+	fetch.Subscription
+	client *SharedClient
 	routes *routeWatch
 	queue  protocol.MessageQueue
 	part   string
 
-	at        checkpoints.Checkpoint // where the next pull begins
-	started   bool                   // at is set
-	committed int64                  // the last offset that this puller has committed
-	master    string                 // its address at the start of the session; "" if there was none
-	queueKey  string                 // keeps the commands of a topic with one queue together, whatever their ordering keys
-	clock     clock
+	at        fetch.Checkpoint // where the next pull begins
+	started   bool             // at is set
+	committed int64            // the last offset that this puller has committed
+	master    string           // its address at the start of the session; "" if there was none
+	queueKey  string           // keeps the commands of a topic with one queue together, whatever their ordering keys
+	clock     fetch.Clock
 	reading   client.BrokerClock // from which clock goes on
 	warned    bool               // that the broker does not tell its time
 	proxied   bool               // a long pull has failed although its connection works
 
-	source   *tracking.Source // nil unless the queue has commands
-	reporter *reporter        // likewise; of the session
+	commands fetch.Commands   // nil unless the queue has commands
+	reporter *outcomeReporter // likewise; of the session
 	stamped  int64            // the offset after the last command
 }
 
 func (p *puller) run(ctx context.Context) {
-	p.persist(ctx, p.part, p.client.Client, p.session)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.parts, p.part)
+	p.Retry(ctx, p.part, p.client.MasterChanged, p.session)
+	p.RemovePart(p.part)
 }
 
 func (p *puller) session(ctx context.Context) error {
@@ -143,12 +129,12 @@ func (p *puller) session(ctx context.Context) error {
 		if err := p.commit(ctx, first); err != nil {
 			return err
 		}
-		p.answered(p.part, result.Max-p.at.Next)
+		p.Online(p.part, result.Max-p.at.Next)
 		unobserved := !result.Checked && len(result.Messages) > 0 && time.Since(pulled) > unnoticedRestart
 		if !first && p.at.Next == request.Offset { // a broker that holds no pulls is not asked without a pause
 			wake.Sleep(ctx, time.Second-time.Since(began))
 		}
-		request.Suspend, request.Max = p.hold(ctx, time.Since(connected)), min(2*request.Max, batchSize)
+		request.Suspend, request.Max = p.hold(ctx, time.Since(connected)), min(2*request.Max, pullBatch)
 		if unobserved { // the next pull counts as a first one
 			request.Suspend = 0
 		}
@@ -163,7 +149,7 @@ func (p *puller) begin(ctx context.Context) error {
 		return err
 	}
 	p.master, _ = route.Master(p.queue.BrokerName)
-	if len(route.Read) == 1 && p.pattern == "" && lookup.IsCommandTopic(p.From) {
+	if len(route.Read) == 1 && p.Pattern == "" && lookup.IsCommandTopic(p.From) {
 		p.queueKey = p.part
 	}
 	if !p.started {
@@ -172,7 +158,7 @@ func (p *puller) begin(ctx context.Context) error {
 		}
 		p.started = true
 	}
-	return p.save(ctx, p.part, p.at)
+	return p.Save(ctx, p.part, p.at)
 }
 
 // hold returns how long the broker may hold the next pull.
@@ -216,17 +202,17 @@ func (p *puller) take(ctx context.Context, result client.CheckedPull, first bool
 		defer p.moved(p.at.Next)
 		return p.redirect(ctx, result)
 	}
-	arrivals := p.arrivals(result.Messages)
-	if slices.ContainsFunc(arrivals, p.needsClock) {
+	messages, records := p.selectMessages(result.Messages)
+	if slices.ContainsFunc(messages, p.needsClock) {
 		if err := p.readClock(ctx); err != nil {
 			return err
 		}
-		for i := range arrivals {
-			arrivals[i].stored = p.reading.StoredAt(arrivals[i].record)
+		for i := range messages {
+			messages[i].Stored = p.reading.StoredAt(records[i])
 		}
 	}
-	stamped := p.stamp(arrivals)
-	if err := p.land(ctx, p.part, arrivals, p.clock); err != nil {
+	stamped := p.stamp(messages)
+	if err := p.Store(ctx, p.part, messages, p.clock); err != nil {
 		return err
 	}
 	p.stamped = stamped
@@ -239,10 +225,10 @@ func (p *puller) take(ctx context.Context, result client.CheckedPull, first bool
 // commit saves the position and makes it the group's offset, from which the broker learns what the edge lacks. After a
 // first pull it commits even an unchanged one, which the broker may have lost.
 func (p *puller) commit(ctx context.Context, first bool) error {
-	if err := p.save(ctx, p.part, p.at); err != nil || !first && p.at.Next == p.committed {
+	if err := p.Save(ctx, p.part, p.at); err != nil || !first && p.at.Next == p.committed {
 		return err
 	}
-	ctx, cancel := lingering(ctx)
+	ctx, cancel := fetch.Lingering(ctx)
 	defer cancel()
 	if err := p.commitOffset(ctx); err != nil {
 		return err
@@ -251,43 +237,42 @@ func (p *puller) commit(ctx context.Context, first bool) error {
 	return nil
 }
 
-func (p *puller) arrivals(messages []*message.Message) (arrivals []arrival) {
+// selectMessages returns the pulled messages that have the subscription's tags, and the record of each.
+func (p *puller) selectMessages(pulled []*message.Message) (messages []fetch.Message, records []*message.Message) {
 	key := p.part
-	if p.pattern != "" { // it would become the record's key at Kafka; the mark selects the local queue instead
+	if p.Pattern != "" { // it would become the record's key at Kafka; the mark selects the local queue instead
 		key = ""
 	}
-	for _, m := range messages {
+	for _, m := range pulled {
 		props := message.ParseProperties(m.Properties)
-		if !wanted(p.Tags, props[message.PropertyTags]) {
+		if !p.wantsTag(props[message.PropertyTags]) {
 			continue
 		}
-		arrivals = append(arrivals, arrival{
-			Message: ingest.Message{Body: m.Body, Flag: m.Flag, SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp,
-				ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: key, QueueKey: p.queueKey, Mark: p.markOf(p.part, positionOf(m))},
-			properties: props, stored: p.reading.StoredAt(m), place: fmt.Sprintf("%s %s offset %d", p.From, p.part, m.QueueOffset),
-			replyTo: p.returnAddress(m, props), record: m,
+		records = append(records, m)
+		messages = append(messages, fetch.Message{
+			Body: m.Body, Flag: m.Flag, SysFlag: m.SysFlag, BornTimestamp: m.BornTimestamp, Properties: props,
+			ID: message.OffsetID(m.StoreHost, m.PhysicalOffset), OrderingKey: key, QueueKey: p.queueKey, ReplyTo: p.returnAddress(m, props),
+			Place: fmt.Sprintf("%s %s offset %d", p.From, p.part, m.QueueOffset), Stored: p.reading.StoredAt(m),
+			Source: p.part, Position: positionOf(m),
 		})
 	}
-	return arrivals
+	return messages, records
 }
 
-func positionOf(m *message.Message) position {
-	return position{offset: m.QueueOffset, stored: time.UnixMilli(m.StoreTimestamp).UnixNano()}
+// wantsTag compares the text of a tag: brokers compare hashes only.
+func (p *puller) wantsTag(tag string) bool {
+	return p.AllTags() || slices.ContainsFunc(strings.Split(p.Tags, "||"), func(t string) bool { return strings.TrimSpace(t) == tag })
 }
 
-func takesAllTags(expression string) bool { return expression == "" || expression == "*" }
-
-// wanted compares the text of a tag: brokers compare hashes only.
-func wanted(expression, tag string) bool {
-	return takesAllTags(expression) ||
-		slices.ContainsFunc(strings.Split(expression, "||"), func(t string) bool { return strings.TrimSpace(t) == tag })
+func positionOf(m *message.Message) fetch.Position {
+	return fetch.Position{Offset: m.QueueOffset, Stored: time.UnixMilli(m.StoreTimestamp).UnixNano()}
 }
 
 // needsClock reports whether the broker's clock must be read for a message. An earlier reading expires none, because
 // that clock may have been set since.
-func (p *puller) needsClock(a arrival) bool {
-	ttl := p.ttl(&a)
-	return ttl > 0 && (time.Since(p.clock.at) >= clockInterval || p.clock.since(a.stored) >= ttl)
+func (p *puller) needsClock(m fetch.Message) bool {
+	ttl := p.TimeToLive(m.Properties)
+	return ttl > 0 && (time.Since(p.clock.At) >= clockInterval || p.clock.Since(m.Stored) >= ttl)
 }
 
 func (p *puller) readClock(ctx context.Context) error {
@@ -296,12 +281,12 @@ func (p *puller) readClock(ctx context.Context) error {
 	rejection, rejected := errors.AsType[*protocol.Error](err)
 	if errors.Is(err, client.ErrNoClock) || rejected && rejection.Code == protocol.NoPermission {
 		if !p.warned {
-			p.log.Warn("times to live depend on the clock of this host", "queue", p.part, "err", err)
+			p.Logger().Warn("times to live depend on the clock of this host", "queue", p.part, "err", err)
 		}
 		reading.Now, p.warned = time.Now(), true
 	} else if err != nil {
 		return fmt.Errorf("ask the broker for its time: %w", err)
 	}
-	p.reading, p.clock = reading, clock{reading.Now, time.Now()}
+	p.reading, p.clock = reading, fetch.Clock{Said: reading.Now, At: time.Now()}
 	return nil
 }

@@ -1,4 +1,4 @@
-package downlink
+package rocketmq
 
 import (
 	"context"
@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
-	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 )
 
 // This file is for brokers that check no epochs: Apache's, and early releases of Sluice. Unlike the SDK's consumers, a
@@ -55,7 +55,7 @@ func (p *puller) rewind(ctx context.Context, low, high int64) error {
 	}
 	stored := p.at.Epoch.Stored
 	if stored == 0 { // new messages cannot be told from old ones, so one batch is repeated
-		low = max(low, high-batchSize)
+		low = max(low, high-pullBatch)
 	}
 	for low < high {
 		middle := low + (high-low)/2
@@ -69,7 +69,7 @@ func (p *puller) rewind(ctx context.Context, low, high int64) error {
 			high = middle
 		}
 	}
-	p.reportGap(checkpoints.Lost, 0)
+	p.ReportGap(fetch.Lost, 0)
 	p.moveTo(high, queueepoch.Epoch{Stored: stored})
 	return nil
 }
@@ -90,14 +90,14 @@ func (p *puller) followGroup(ctx context.Context, end int64) error {
 	case committed > end: // no reset goes there
 	case committed > p.at.Next:
 		if !running {
-			p.reportGap(checkpoints.Moved, committed-p.at.Next)
+			p.ReportGap(fetch.Moved, committed-p.at.Next)
 		}
 		p.moveTo(committed, p.at.Epoch)
 	case !running:
 		if lost, err := p.commitLost(ctx, committed); lost || err != nil {
 			return err
 		}
-		p.log.Warn("the group's offset has gone back, by a reset or a crash of the broker; fetching messages again", "queue", p.part)
+		p.Logger().Warn("the group's offset has gone back, by a reset or a crash of the broker; fetching messages again", "queue", p.part)
 		p.moveTo(committed, queueepoch.Epoch{})
 	}
 	return nil
@@ -106,11 +106,11 @@ func (p *puller) followGroup(ctx context.Context, end int64) error {
 // commitLost reports whether a crash of this host explains a lower offset of the group: it is one batch behind at most.
 func (p *puller) commitLost(ctx context.Context, committed int64) (bool, error) {
 	end := p.at.Epoch.End
-	if end-committed <= batchSize {
+	if end-committed <= pullBatch {
 		return true, nil
 	}
 	// A batch of selected messages can span any number of offsets.
-	r, err := p.client.Pull(ctx, client.PullRequest{Queue: p.queue, Group: p.Group, Subscription: p.Tags, Offset: committed, Max: batchSize})
+	r, err := p.client.Pull(ctx, client.PullRequest{Queue: p.queue, Group: p.Group, Subscription: p.Tags, Offset: committed, Max: pullBatch})
 	return r.Next >= end, err
 }
 

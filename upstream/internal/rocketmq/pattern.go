@@ -1,40 +1,41 @@
-package downlink
+package rocketmq
 
 import (
 	"context"
-	"fmt"
-	"maps"
 	"path"
-	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
-	"github.com/sluicemq/sluice/upstream"
 )
 
 // listInterval is the time between looks for new topics, and so the age of a pattern's status.
 const listInterval = 2 * time.Second
 
-// A patternReader runs a link for each RocketMQ topic that matches a pattern. Those links have the marks that a
+// A patternReader runs a Downlink for each RocketMQ topic that matches a pattern. Those have the marks that a
 // downlink of their one topic would have, so a changed pattern repeats nothing. One goroutine uses it.
 type patternReader struct {
-	*link
-	client  *upstream.SharedClient
+	fetch.Downlink
+	pattern string
+	topics  fetch.Topics
+	client  *SharedClient
 	list    topicList
 	readers map[string]topicReader // by topic
 }
 
 type topicReader struct {
-	*link
+	fetch.Downlink
 	routes *routeWatch
 	stop   func()
 }
 
 // followPattern reads the matching topics until ctx ends. Known topics continue while listing fails.
-func followPattern(ctx context.Context, l *link, c *upstream.SharedClient) {
-	p := &patternReader{link: l, client: c, list: topicList{client: c.Client}, readers: map[string]topicReader{}}
-	l.persist(ctx, whole, c.Client, p.session)
+func followPattern(ctx context.Context, d fetch.Downlink, c *SharedClient) {
+	p := &patternReader{
+		Downlink: d, pattern: d.Subscription().Pattern, topics: d.NewTopics(),
+		client: c, list: topicList{client: c.Client}, readers: map[string]topicReader{},
+	}
+	d.Retry(ctx, fetch.Whole, c.MasterChanged, p.session)
 	for _, r := range p.readers {
 		r.stop()
 	}
@@ -48,14 +49,13 @@ func (p *patternReader) session(ctx context.Context) error {
 		}
 		p.followChanges(ctx, seen)
 		if !first { // the first topics need time to fail
-			p.sumUp()
+			p.topics.SumUp()
 		}
 		for _, topic := range p.list.names {
-			if matched, _ := path.Match(p.pattern, topic); matched && p.readers[topic].link == nil {
+			if matched, _ := path.Match(p.pattern, topic); matched && p.readers[topic].Downlink == nil {
 				p.readers[topic] = p.startReader(ctx, topic)
 			}
 		}
-		p.topics.Store(int64(len(p.readers)))
 	}
 	return ctx.Err()
 }
@@ -67,6 +67,7 @@ func (p *patternReader) followChanges(ctx context.Context, seen uint64) {
 		if p.list.isDeleted(ctx, topic) {
 			r.stopDeleted()
 			delete(p.readers, topic)
+			p.topics.Remove(topic)
 		} else if seen != 0 && !p.list.changes.Unchanged(topic, seen) {
 			r.routes.changed.Notify()
 		}
@@ -75,35 +76,18 @@ func (p *patternReader) followChanges(ctx context.Context, seen uint64) {
 
 // stopDeleted ends the reader of a deleted topic, and reports a gap if it was behind.
 func (r topicReader) stopDeleted() {
-	last := r.status()
+	pending, blocked := r.Backlog()
 	r.stop()
-	r.log.Info("the upstream no longer has the topic")
-	if last.Pending > 0 || last.State == Blocked {
-		r.reportGap(checkpoints.Lost, 0)
+	r.Logger().Info("the upstream no longer has the topic")
+	if pending > 0 || blocked {
+		r.ReportGap(fetch.Lost, 0)
 	}
 }
 
 func (p *patternReader) startReader(ctx context.Context, topic string) topicReader {
-	sub := p.Subscription
-	sub.From, sub.To = topic, topic
-	l, routes := newLink(p.name, sub, p.o, p.link), newRouteWatch(p.client.Client, topic)
-	l.log, l.newStore = l.log.With("topic", topic), p.newStore
+	d, routes := p.topics.Add(topic), newRouteWatch(p.client.Client, topic)
 	routes.changed.Notify() // the first route may come from a name server that does not know all its brokers yet
-	return topicReader{l, routes, start(ctx, func(ctx context.Context) {
-		l.persist(ctx, whole, p.client.Client, func(ctx context.Context) error { return followTopic(ctx, l, p.client, routes) })
+	return topicReader{d, routes, fetch.Start(ctx, func(ctx context.Context) {
+		d.Retry(ctx, fetch.Whole, p.client.MasterChanged, func(ctx context.Context) error { return followTopic(ctx, d, p.client, routes) })
 	})}
-}
-
-// sumUp gives the link the backlog of all topics, and the state of one that fails. A new topic has not failed yet.
-func (p *patternReader) sumUp() {
-	sum, failing := condition{state: Online}, 0
-	for _, topic := range slices.Sorted(maps.Keys(p.readers)) {
-		s := p.readers[topic].status()
-		sum.pending += s.Pending
-		if s.State != Online && s.LastError != errConnecting.Error() {
-			failing++
-			sum.state, sum.err = s.State, fmt.Errorf("%d of %d topics wait; %s: %s", failing, len(p.readers), topic, s.LastError)
-		}
-	}
-	p.change(func() { p.parts[whole] = sum })
 }
