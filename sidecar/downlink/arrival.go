@@ -84,11 +84,13 @@ func (l *link) store(ctx context.Context, part string, arrivals []fetch.Message,
 	defer cancel()
 	for failures := 0; ; failures++ {
 		var messages []ingest.Message
-		if arrivals, messages = l.sift(arrivals, now); len(messages) == 0 {
+		arrivals, messages = l.sift(arrivals, now)
+		if len(messages) == 0 {
 			return nil
 		}
 		stored, err := l.put(patient, messages)
-		if arrivals = arrivals[stored:]; len(arrivals) == 0 {
+		arrivals = arrivals[stored:]
+		if len(arrivals) == 0 {
 			return nil
 		}
 		// Only this code blames a message; a topic that is read-only must not cost any.
@@ -117,7 +119,8 @@ func (l *link) store(ctx context.Context, part string, arrivals []fetch.Message,
 func (l *link) put(ctx context.Context, messages []ingest.Message) (stored int, err error) {
 	cursor := messages[0].Mark.Cursor
 	before := l.loggedPosition(cursor)
-	if err = l.o.Put(ctx, l.To, messages); err == nil {
+	err = l.o.Put(ctx, l.To, messages)
+	if err == nil {
 		stored = len(messages)
 	} else if after := l.loggedPosition(cursor); after != before {
 		stored = 1 + slices.IndexFunc(messages, func(m ingest.Message) bool { return m.Mark == positionMark(cursor, after) })

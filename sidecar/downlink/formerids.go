@@ -28,7 +28,8 @@ func (l *link) underFormerIDs() (links []*link) {
 // has the commands up to there, so they must not be fetched again.
 func (l *link) InheritedCheckpoint(source string) (at fetch.Checkpoint, found bool) {
 	for _, former := range l.underFormerIDs() {
-		if at, found = former.Checkpoint(source); found {
+		at, found = former.Checkpoint(source)
+		if found {
 			break
 		}
 	}

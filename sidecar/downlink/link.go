@@ -130,11 +130,13 @@ func (l *link) change(parts func()) {
 	before, now := l.worst, condition{state: Online}
 	for _, part := range slices.Sorted(maps.Keys(l.parts)) {
 		c := l.parts[part]
-		if now.pending += c.pending; c.err != nil && (now.err == nil || errors.Is(now.err, fetch.ErrConnecting)) {
+		now.pending += c.pending
+		if c.err != nil && (now.err == nil || errors.Is(now.err, fetch.ErrConnecting)) {
 			now.state, now.err = c.state, c.err
 		}
 	}
-	if l.worst = now; now.state != before.state {
+	l.worst = now
+	if now.state != before.state {
 		l.since = time.Now()
 	}
 	l.mu.Unlock()

@@ -87,7 +87,8 @@ func (s *Set) Apply(to Settings) {
 	links, byUpstream := map[string]*link{}, map[string]int64{}
 	for name, sub := range to {
 		sub, _ = sub.prepare(name, s.o.Edge) // it is checked
-		if links[name] = s.links[name]; links[name] == nil || links[name].Subscription != sub {
+		links[name] = s.links[name]
+		if links[name] == nil || links[name].Subscription != sub {
 			links[name] = newLink(name, sub, &s.o, links[name])
 			links[name].fetcher = sub.fetcher()
 		}

@@ -13,8 +13,6 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
 )
 
-var errStreamLeaderless = errors.New("the stream has no leader")
-
 // resume compares the position with the consumer and the stream, at the start of a session.
 func (c *consumer) resume(ctx context.Context, js jetstream.JetStream, info *jetstream.ConsumerInfo) error {
 	// The first consumer sets the position, and so does one that an operator has made anew.
@@ -44,7 +42,7 @@ func (c *consumer) checkStream(ctx context.Context, js jetstream.JetStream, info
 	described := stream.CachedInfo()
 	switch state := described.State; {
 	case described.Cluster != nil && described.Cluster.Leader == "": // a replica has responded, and may be behind
-		return errStreamLeaderless
+		return errNoLeader
 	case !mayHold(&described.Config, c.From) && info.NumPending == 0 && info.NumAckPending == 0:
 		return fmt.Errorf("the stream has the subjects %v, but not %s; set the downlink's stream to the one that has it", described.Config.Subjects, c.From)
 	case adopted:
