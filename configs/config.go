@@ -445,6 +445,14 @@ type Upstream struct {
 	ClientID string `koanf:"client_id" kind:"kafka,mqtt"`
 	// MQTT version. `auto` tries 5, and then 3.1.1.
 	MQTTVersion string `koanf:"mqtt_version" kind:"mqtt" default:"auto" oneof:"auto,5,3.1.1"`
+	// Text that is put before each topic at the server, in which `{edge}` is the edge id.
+	AddPrefix string `koanf:"add_prefix" kind:"mqtt"`
+	// Text that is first removed from each topic that begins with it.
+	RemovePrefix string `koanf:"remove_prefix" kind:"mqtt"`
+	// Topic at the server that has the retained message `1` while this edge is connected, and `0` otherwise. `{edge}` is the edge id.
+	StatusTopic string `koanf:"status_topic" kind:"mqtt"`
+	// Add the ids of the message, the edge and the local client as user properties. Turning it off saves about 110 bytes for each message.
+	Metadata bool `koanf:"metadata" kind:"mqtt" default:"true"`
 
 	// `single` sends each body in its own request, `raw` batches bodies as they are, one to a line, and `lines` wraps each
 	// in a JSON object with its properties. Relayed requests are replayed as requests in any format.

@@ -11,9 +11,9 @@ import (
 type Downlink struct {
 	// Name of the upstream. Required.
 	Upstream string `koanf:"upstream"`
-	// RocketMQ topic or NATS subject, in which `{edge}` is the edge id. In a topic, `*` matches any characters. Required.
+	// RocketMQ topic, NATS subject or MQTT topic filter, in which `{edge}` is the edge id. In a RocketMQ topic, `*` matches any characters. Required.
 	From string `koanf:"from"`
-	// Local topic. Defaults to `from`; required for NATS, and not allowed with a pattern of topics.
+	// Local topic. Defaults to `from`, and for MQTT to the downlink's name. It is required for NATS, and not allowed with a pattern of topics.
 	To string `koanf:"to"`
 	// RocketMQ only: tags to accept, as `all || {edge}`, in which `{edge}` is the edge id. Defaults to all.
 	Tags string `koanf:"tags"`
@@ -21,8 +21,21 @@ type Downlink struct {
 	Stream string `koanf:"stream"`
 	// Consumer group or durable consumer, in which `{edge}` is the edge id. Defaults to `sluice-{edge}-<name>`.
 	Group string `koanf:"group"`
-	// Age at which upstream messages are skipped. 0 means no limit.
+	// Age at which upstream messages are skipped. 0 means no limit. An MQTT server does not tell the age.
 	TTL Duration `koanf:"ttl" default:"0s"`
+	// MQTT only: text that is put before each topic for local subscribers, in which `{edge}` is the edge id.
+	AddPrefix string `koanf:"add_prefix"`
+	// MQTT only: text that is first removed from each topic that begins with it.
+	RemovePrefix string `koanf:"remove_prefix"`
+}
+
+// DownlinkTopic returns the `to` of a downlink. For MQTT, whose filters are no topics, its default is the downlink's name.
+func (s *Sidecar) DownlinkTopic(name string) string {
+	d := s.Downlinks[name]
+	if s.Upstreams[d.Upstream].Kind == KindMQTT {
+		return cmp.Or(d.To, name)
+	}
+	return d.To
 }
 
 // sampleEdge replaces {edge} in checks, where the id may not be known yet.
@@ -40,7 +53,7 @@ func (k *checker) downlinks(s *Sidecar) {
 		case !ok:
 			k.failf(key+".upstream", "%s", unknownUpstream(d.Upstream, sortedKeys(s.Upstreams)))
 		case d.From == "":
-			k.failf(key+".from", "must be given: the topic or subject on the upstream")
+			k.failf(key+".from", "must be given: the topic, subject or filter on the upstream")
 		case check != nil:
 			check(k, key, d)
 		case up.Kind != "":
@@ -49,6 +62,11 @@ func (k *checker) downlinks(s *Sidecar) {
 		}
 		if d.To != "" {
 			k.ordinaryTopic(key+".to", d.To)
+		}
+		for _, prefix := range [...][2]string{{"add_prefix", d.AddPrefix}, {"remove_prefix", d.RemovePrefix}} {
+			if prefix[1] != "" && ok && up.Kind != KindMQTT {
+				k.failf(key+"."+prefix[0], "applies only to an upstream of kind mqtt, but %s is of kind %s", d.Upstream, up.Kind)
+			}
 		}
 		if d.TTL < 0 {
 			k.failf(key+".ttl", "want 0s or more, have %s", d.TTL)

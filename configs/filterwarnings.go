@@ -54,6 +54,9 @@ func (c *Config) warnOfDownlinks() {
 		if advice := adviceOn(d.From, subjectTypos); advice != "" && up.Kind == KindNATS {
 			c.mistake(key+".from", fmt.Sprintf("the subject %q is probably mistyped, and would match no message; %s", d.From, advice))
 		}
+		if advice := adviceOn(d.From, append([]typo{placeholderTypo}, mqttFilterTypos...)); advice != "" && up.Kind == KindMQTT {
+			c.mistake(key+".from", fmt.Sprintf("the filter %q is probably mistyped, and would match no message; %s", d.From, advice))
+		}
 		if gateway.IsEnrolled(up.URL) && isForeignGroup(d.Group) {
 			c.note(key+".group", key, "the core lets an edge that has joined use only groups that begin with "+ownGroups+"; rename the group, or leave the key out")
 		}

@@ -25,7 +25,7 @@ var upstreamKinds = map[string]upstreamKind{
 	KindRocketMQ: {schemes: []string{"sluice"}, check: (*checker).rocketMQ, downlink: (*checker).rocketDownlink},
 	KindNATS:     {schemes: []string{"nats"}, check: (*checker).nats, downlink: (*checker).natsDownlink},
 	KindKafka:    {schemes: []string{"kafka", "plaintext", "sasl_plaintext", "sasl_ssl"}, check: (*checker).kafka},
-	KindMQTT:     {schemes: []string{"mqtt", "mqtts"}, check: (*checker).mqttUpstream},
+	KindMQTT:     {schemes: []string{"mqtt", "mqtts"}, check: (*checker).mqttUpstream, downlink: (*checker).mqttDownlink},
 	KindHTTP:     {schemes: []string{"http", "https"}, check: (*checker).httpUpstream},
 	KindPostgres: {schemes: []string{"postgres", "postgresql"}, check: (*checker).postgres},
 }

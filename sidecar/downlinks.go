@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
@@ -16,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/sidecar/internal/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/tracking"
+	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -80,8 +82,21 @@ func (s Settings) downlinks(edge string) downlink.Settings {
 		up := s.Upstreams[sub.Upstream]
 		sub.Sender, sub.MinBackoff, sub.MaxBackoff = up.Sender, up.Backoff.Min, up.Backoff.Max
 		sub.From, sub.Tags = identity.Expand(sub.From, edge), identity.Expand(sub.Tags, edge)
+		sub.AddPrefix, sub.RemovePrefix = identity.Expand(sub.AddPrefix, edge), identity.Expand(sub.RemovePrefix, edge)
 		sub.Group = identity.ExpandGroup(sub.Group, edge)
 		all[name] = sub
 	}
 	return all
+}
+
+// mqtt completes the settings of the MQTT input with the downlinks whose messages it publishes.
+func (s Settings) mqtt(edge string) mqtt.Settings {
+	complete := s.MQTT
+	complete.Bridges = slices.Clone(complete.Bridges)
+	for _, sub := range s.downlinks(edge) {
+		if sub.KeepsTopics() {
+			complete.Bridges = append(complete.Bridges, mqtt.Bridge{Topic: sub.To, Upstream: sub.Upstream})
+		}
+	}
+	return complete
 }

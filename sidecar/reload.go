@@ -59,14 +59,14 @@ func (s *Sidecar) RollBack(previous Settings) { s.apply(previous, s.lanes.RollBa
 
 func (s *Sidecar) apply(next Settings, applyLanes func(lanes.Settings)) {
 	s.attach(next.Upstreams)
+	if s.devices.mqtt != nil { // before a new downlink stores what it must publish
+		s.devices.mqtt.Apply(next.mqtt(s.edge.ID()))
+	}
+	s.downlinks.Apply(next.downlinks(s.edge.ID())) // before a new sender connects, which could end their session
 	applyLanes(next.lanes())
 	s.streams.Apply(next.Streams)
 	s.letters.Apply(next.DeadLetters)
-	s.downlinks.Apply(next.downlinks(s.edge.ID()))
 	s.ingest.Apply(next.Ingest)
-	if s.devices.mqtt != nil {
-		s.devices.mqtt.Apply(next.MQTT)
-	}
 	s.settings.Store(&next)
 }
 

@@ -77,7 +77,7 @@ var neighbours = map[string][]string{
 	"upstream/internal/jetstream":         {"internal/delivery/fetch", "internal/delivery/forward"},
 	"upstream/internal/kafka":             {"internal/delivery/forward"},
 	"upstream/internal/postgres":          {"internal/delivery/forward"},
-	"upstream/internal/mqtt":              {"internal/delivery/fetch", "internal/delivery/forward"},
+	"upstream/internal/mqtt":              {"broker/statefile", "internal/delivery/fetch", "internal/delivery/forward"},
 	"upstream/internal/http":              {"internal/delivery/forward"},
 	"internal/delivery/lanerule":          {"broker/filter"},
 	"internal/rocketmq/handler":           {"remoting"},

@@ -93,6 +93,7 @@ var reasons = []Problem{
 	{"producer-rejected", Warning, "Keeps rejecting a producer", askEdge},
 	{"downlink-offline", Warning, "Receives no commands: a downlink is offline", "Check that the topic exists, and that the edge may receive it."},
 	{"downlink-blocked", Warning, "Receives no commands: its disk or a local stream is full", "Free disk space, consume the commands on the edge, or raise the stream's limit with 'sluice edge apply FILE --edges ID'."},
+	{"mqtt-status-denied", Warning, "An MQTT server denies its status topic", askEdge},
 	{"unrouted-topic", Warning, "Has a topic that nothing forwards or consumes", "Add a route with 'sluice edge apply FILE --edges ID', or correct the producer's topic."},
 	{"timestamps-wrong", Warning, "Has given messages wrong times", "'sluice status --edge ID' has their range. Correct them at the destination, then run 'sluice status dismiss --edge ID'."},
 	{"state-lost", Warning, "Has lost a state file", askEdge},
@@ -107,6 +108,7 @@ var reasons = []Problem{
 	{codeRevoked, Warning, "Is revoked", "Let it in again with 'sluice edge admit'; or save its undelivered messages, and run 'sluice edge forget'."},
 
 	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},
+	{"downlink-repeats", Notice, "May have delivered commands twice", askEdge},
 	{"group-dead-letters", Notice, "A local consumer group has dead letters", askEdge},
 	{codeLimited, Notice, "Is limited to its rate", "If its messages must not wait, raise the rate with 'sluice edge update --rate'."},
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget with 'sluice edge apply FILE --edges ID' if its messages must not wait."},

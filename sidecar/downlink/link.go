@@ -107,6 +107,8 @@ func (l *link) Online(part string, pending int64) {
 
 func (l *link) Offline(part string, err error) { l.report(part, Offline, err) }
 
+func (l *link) CountLooped(messages int64) { l.looped.Add(messages) }
+
 func (l *link) RemovePart(part string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -74,6 +74,14 @@ func (l *link) ReportGap(cause fetch.Cause, messages int64) {
 	}
 }
 
+func (l *link) ReportRepeats(cause fetch.Cause, messages int64) {
+	repeats := checkpoints.Gap{Downlink: l.name, From: l.From, Cause: checkpoints.Cause(cause), Messages: messages}
+	l.log.Warn("a downlink may deliver messages twice", "repeats", repeats.String())
+	if l.o.Checkpoints != nil {
+		l.o.Checkpoints.ReportRepeats(repeats)
+	}
+}
+
 // cursorOf names the position in one of the link's queues or streams.
 func (l *link) cursorOf(source string) landing.ID {
 	return landing.Name("downlink", l.Upstream, l.Group, l.From, source)

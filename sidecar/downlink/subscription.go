@@ -13,10 +13,10 @@ import (
 // A Subscription says what is fetched from an upstream, and where it is stored.
 type Subscription struct {
 	Upstream string // its name
-	// Sender knows the way there: an *upstream.RocketMQ or an *upstream.NATS. It need not run.
+	// Sender knows the way there: an *upstream.RocketMQ or an *upstream.NATS, which need not run, or one of upstream.NewMQTT.
 	Sender upstream.Sender
 
-	From   string // a RocketMQ topic or a NATS subject; both may have wildcards
+	From   string // a RocketMQ topic, a NATS subject or an MQTT filter; all may have wildcards
 	Tags   string // RocketMQ: "a || b"; default all
 	Stream string // NATS: the stream that has the subject
 	Group  string // the consumer group or durable consumer, this sidecar's alone; default sluice-<edge>-<name>
@@ -33,6 +33,12 @@ type Subscription struct {
 
 	pattern     string // of RocketMQ topics: From, or the one that has matched From; else empty
 	keepsTopics bool   // see fetch.Subscription
+}
+
+// KeepsTopics reports whether local MQTT subscribers get the messages under their own MQTT topics.
+func (s Subscription) KeepsTopics() bool {
+	prepared, _ := s.prepare("", "") // the result does not depend on what is invalid
+	return prepared.keepsTopics
 }
 
 // fetcher returns the part of the upstream's driver that receives messages, or nil.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -52,7 +53,7 @@ type Options struct {
 	Reply func(ctx context.Context, c ingest.Client, token string, reply ingest.Message) error
 
 	Ingest  Ingest
-	Topics  Topics // needed for Feeds
+	Topics  Topics // needed for Feeds and Bridges
 	Sockets *sockets.Set
 	Budget  *membudget.Budget // memory that messages share with the other inputs; nil: a budget of the door's own
 	Dir     string            // for retained messages and sessions; it exists
@@ -62,7 +63,8 @@ type Options struct {
 
 // Settings are the options that can change while a Door runs.
 type Settings struct {
-	Routes []Route // the first that matches counts; what none matches is refused
+	Routes  []Route // the first that matches counts; what none matches is refused
+	Bridges []Bridge
 }
 
 // Ingest decides who may do what, and stores; *ingest.Door is one.
@@ -114,6 +116,7 @@ type Door struct {
 	store            *mqttstate.Store
 	restored         mqttstate.Restored // until Run
 	feedFrom         []ingest.Position
+	bridges          bridgeFeeds
 
 	drops                                 drops
 	rejectedConnections, rejectedMessages atomic.Int64
@@ -134,7 +137,7 @@ func New(o Options) (*Door, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.Apply(o.Settings)
+	d.settings.Store(&o.Settings)
 	if d.retained, err = loadRetained(o.FS, o.Dir, o.MaxRetained, o.Logger); err != nil {
 		return nil, err
 	}
@@ -150,6 +153,8 @@ func New(o Options) (*Door, error) {
 		o.Commands.Fed(f.Topic, nil) // until it runs, by when the sessions are restored
 		d.saveFeed(f, d.feedFrom[i])
 	}
+	d.bridges.changed = wake.NewSignal()
+	d.planBridges(d.restored.Feeds)
 	if d.listener, err = o.Sockets.Listen(o.Listen); err != nil {
 		return nil, err
 	}
@@ -178,6 +183,7 @@ func (d *Door) Run(ctx context.Context) {
 	for i, f := range d.o.Feeds {
 		running.Go(func() { d.follow(ctx, f, d.feedFrom[i]) })
 	}
+	running.Go(func() { d.runBridges(ctx) })
 	<-ctx.Done()
 	d.connections.beginStop()
 	d.sessions.beginStop()
@@ -214,7 +220,10 @@ func (s Settings) Check() error {
 }
 
 // Apply puts checked settings into force, for open connections too.
-func (d *Door) Apply(s Settings) { d.settings.Store(&s) }
+func (d *Door) Apply(s Settings) {
+	d.settings.Store(&s)
+	d.planBridges(nil)
+}
 
 // Figures say how the door is doing.
 func (d *Door) Figures() ingest.Figures {

@@ -98,7 +98,7 @@ func (d *Door) saveFeed(f Feed, at ingest.Position) {
 // follow runs a feed until ctx ends. Its position is saved together with what it has queued for
 // persistent sessions, so after a crash they get each message once.
 func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
-	d.o.Commands.Fed(f.Topic, at)
+	d.trackFeed(f, at)
 	for {
 		err := d.o.Topics.Follow(ctx, f.Topic, slices.Clone(at), func(batch []message.Message) error {
 			for i := range batch {
@@ -106,7 +106,7 @@ func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
 				d.feed(f, &batch[i], at)
 			}
 			d.saveFeed(f, at)
-			d.o.Commands.Fed(f.Topic, at)
+			d.trackFeed(f, at)
 			return nil
 		})
 		if !wake.Sleep(ctx, 5*time.Second) {
@@ -116,9 +116,19 @@ func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
 	}
 }
 
+// trackFeed tells the tracker of commands how far a feed is, unless that passes over them.
+func (d *Door) trackFeed(f Feed, at ingest.Position) {
+	if f.Publish != "" {
+		d.o.Commands.Fed(f.Topic, at)
+	}
+}
+
 // feed publishes a stored message. next is the position after it.
 func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
-	if mark, _ := message.Property(m.Properties, mqttprops.Door); string(mark) == d.store.Mark() {
+	settings := d.settings.Load()
+	mark, _ := message.Property(m.Properties, mqttprops.Door)
+	bridged := settings.isBridged(f.Topic, m.Properties)
+	if !bridged && (f.Publish == "" || string(mark) == d.store.Mark()) {
 		return
 	}
 	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
@@ -128,7 +138,7 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 		p.Response = replyPrefix + token
 	}
 	p.Command = newCommand(&d.o, tracking.StampOf(m.Properties), d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
-	if routes := d.settings.Load().Routes; !validName(p.Name) || topicOf(routes, p.Name) != f.Topic {
+	if routes := settings.Routes; !bridged && (!validName(p.Name) || topicOf(routes, p.Name) != f.Topic) {
 		if p.Name = f.nameFor(m.Properties); !f.mayUse(routes, p.Name) {
 			p.Name = ""
 		}
@@ -140,6 +150,9 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 	}
 	if p.retain {
 		d.retainIfRoom(&p, "")
+	}
+	if p.retain && bridged { // before the position passes it
+		d.saveRetained()
 	}
 	d.store.Atomically(func() {
 		if d.fanOut(&p, "") {

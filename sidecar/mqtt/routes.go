@@ -62,31 +62,10 @@ func topicOf(routes []Route, name string) (topic string) {
 	return topic
 }
 
-func matches(filter, name string) bool {
-	if strings.HasPrefix(name, "$") && !strings.HasPrefix(filter, "$") {
-		return false
-	}
-	for filter != "#" {
-		want, filterRest, filterGoesOn := strings.Cut(filter, "/")
-		level, nameRest, nameGoesOn := strings.Cut(name, "/")
-		if want != "+" && want != level {
-			return false
-		}
-		if !filterGoesOn || !nameGoesOn {
-			return filterGoesOn == nameGoesOn || filterRest == "#"
-		}
-		filter, name = filterRest, nameRest
-	}
-	return true
-}
+func matches(filter, name string) bool { return mqttprops.Matches(filter, name) }
 
 func validFilter(filter string) bool {
-	for level := range strings.SplitSeq(filter, "/") {
-		if len(level) > 1 && hasWildcard(level) {
-			return false
-		}
-	}
-	return withinBounds(filter) && !strings.Contains(filter, "#/")
+	return withinBounds(filter) && mqttprops.CheckFilter(filter) == nil
 }
 
 func validName(name string) bool { return withinBounds(name) && !hasWildcard(name) }

@@ -21,10 +21,10 @@ func TestMQTT(t *testing.T) {
 	local := fmt.Sprintf("listener %s 127.0.0.1\nallow_anonymous true\nuser root\n", port(address))
 	central := startServer(t, listens(address), "mosquitto", "-c", r.write("mosquitto.conf", r.block("mosquitto.conf")+local))
 	at := " -h 127.0.0.1 -p " + port(address)
-	subscribe := strings.ReplaceAll(r.inline("mosquitto_sub -"), "'", "") + at // no shell removes the quotes
+	subscribe := strings.ReplaceAll(r.inline("mosquitto_sub -q"), "'", "") + at // no shell removes the quotes
 	run(t, strings.Fields(subscribe+" -E")...)
 
-	e := r.startEdge("to-mqtt.yaml")
+	e := r.startEdge("bridge.yaml")
 	count := e.outage(central, 600, e.producer("readings", strconv.Itoa))
 
 	// A duplicate would push this last message beyond those that the subscriber reads.

@@ -103,6 +103,7 @@ func sharesStream(s configs.Forwarding, name string) bool {
 func (n *Node) newMQTT(u senderConfig) (upstream.Sender, error) {
 	return upstream.NewMQTT(upstream.MQTTOptions{
 		URL: u.URL, User: u.User, Password: u.Password, TLS: u.tlsConfig, Topic: u.Topic, QoS: int(u.QoS), ClientID: u.ClientID, Name: u.name,
+		AddPrefix: u.AddPrefix, RemovePrefix: u.RemovePrefix, StatusTopic: u.StatusTopic, OmitMetadata: !u.Metadata,
 		Version: u.MQTTVersion, Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	})
 }

@@ -126,7 +126,8 @@ func downlinkSettings(c *configs.Config) downlink.Settings {
 	all := downlink.Settings{}
 	for name, d := range c.Sidecar.Downlinks {
 		all[name] = downlink.Subscription{
-			Upstream: d.Upstream, From: d.From, To: d.To, Tags: d.Tags, Group: d.Group, TTL: time.Duration(d.TTL),
+			Upstream: d.Upstream, From: d.From, To: c.Sidecar.DownlinkTopic(name), Tags: d.Tags, Group: d.Group, TTL: time.Duration(d.TTL),
+			AddPrefix: d.AddPrefix, RemovePrefix: d.RemovePrefix,
 			Stream: cmp.Or(d.Stream, c.Sidecar.Upstreams[d.Upstream].Stream),
 			// Only the downlink of sidecar.commands has a topic that nobody has written.
 			FromEnrollment: c.Sidecar.Commands && c.Origin("sidecar.downlinks."+name+".from").Source == configs.FromDefault,

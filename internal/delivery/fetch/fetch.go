@@ -116,6 +116,10 @@ type Downlink interface {
 	LastStored(source string) Position
 	// ReportGap must precede the move that passes a gap. messages is 0 if their number is unknown.
 	ReportGap(cause Cause, messages int64)
+	// ReportRepeats must precede the storing of messages that local consumers may have had before.
+	ReportRepeats(cause Cause, messages int64)
+	// CountLooped counts messages that the driver has recognized as this edge's own.
+	CountLooped(messages int64)
 
 	Checkpoints
 	// NewTopics returns an empty set for the topics that match Subscription.Pattern.
@@ -193,4 +197,14 @@ const (
 	Lost     Cause = "source-lost"    // the upstream has lost the end of its queue or stream
 	Moved    Cause = "group-moved"    // the group is past them, and the broker cannot say whether by a reset
 	Replaced Cause = "store-replaced" // the group has fetched them into another store, which may not have forwarded them
+
+	SessionLost Cause = "session-lost" // the server has dropped the session in which it queued them
+	Overflow    Cause = "not-stored"   // they could not wait, because the server does not send them again
+	TooLarge    Cause = "too-large"    // they exceed what can be stored
+)
+
+// The causes of repeats. They are stored too.
+const (
+	Redelivered Cause = "redelivered" // the server lacked their acknowledgements
+	Echoed      Cause = "echoed"      // they may be messages that this edge has published
 )

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // LedgerOptions configure a Ledger.
@@ -27,6 +28,8 @@ type LedgerOptions struct {
 	Opened      int64             // the end of the spool's log when the sidecar started
 	Fence       Fence             // nil unless the spool is replicated
 	Process     *identity.Process // nil outside a sidecar
+	FS          segment.FS        // with DriverDir, where drivers save their own state; nil: nowhere
+	DriverDir   string
 	Logger      *slog.Logger
 	// Fingerprint returns cargo.Fingerprint of the message at an offset. Any error but ErrGone is transient.
 	Fingerprint func(source Source, offset int64) (int64, error)
@@ -60,6 +63,7 @@ type Ledger struct {
 	section  *section // guarded by table.mu
 	targets  targetTable
 	tails    Tails
+	shared   sharedValues
 	fencing  singleflight.Group
 	proofs   sync.Map      // for each proof, its *evidence
 	attempts atomic.Uint64 // the last attempt
@@ -73,7 +77,7 @@ type Ledger struct {
 // NewLedger returns the ledger of o.Upstream. It must be called only once for a name.
 func (t *Table) NewLedger(o LedgerOptions) *Ledger {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	l := &Ledger{o: o, table: t, section: t.section(o.Upstream)}
+	l := &Ledger{o: o, table: t, section: t.section(o.Upstream), shared: sharedValues{byKind: map[string]any{}}}
 	l.tails.init()
 	for s := range l.allStates() {
 		l.targets.restore(&s.Note)

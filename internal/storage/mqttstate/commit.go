@@ -50,7 +50,8 @@ func (st *Store) beginCommit() (w commitContent) {
 	st.saver.Include()
 	changes, complete := st.backlog, !st.needSnapshot
 	st.backlog.reset()
-	if st.needSnapshot = len(st.state.sessions) == 0; st.needSnapshot {
+	st.needSnapshot = !st.hasFileLocked()
+	if st.needSnapshot {
 		return w
 	}
 	if complete {

@@ -42,6 +42,7 @@ type Store struct {
 	unresolved   map[intent]struct{} // of absent clients; Run resolves them
 	backlog      encoder             // changes since the last commit began
 	needSnapshot bool                // the file and the backlog do not add up to the state
+	keepFeeds    bool
 }
 
 // Open reads the saved sessions. It keeps no file open, so a store that is never run needs no cleanup.
@@ -84,13 +85,26 @@ func (st *Store) Mark() string { return st.mark }
 func (st *Store) SetFeed(topic, position string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if c := (&change{kind: kindFeed, name: topic, text: position}); len(st.state.sessions) > 0 {
+	if c := (&change{kind: kindFeed, name: topic, text: position}); st.hasFileLocked() {
 		st.record(c)
 	} else {
 		st.state.apply(c) // the next file starts with a snapshot
 		st.needSnapshot = true
 	}
 }
+
+// KeepFeeds sets whether the positions of feeds are saved even while there is no session.
+func (st *Store) KeepFeeds(keep bool) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.keepFeeds != keep {
+		st.keepFeeds = keep
+		st.saver.Changed()
+	}
+}
+
+// hasFileLocked reports whether there is anything to save.
+func (st *Store) hasFileLocked() bool { return len(st.state.sessions) > 0 || st.keepFeeds }
 
 // Atomically calls f. A crash keeps all changes that f makes, or none. The caller must hold no lock that
 // another f takes, and f must not call Atomically or wait for a Sync.

@@ -115,6 +115,7 @@ var specs = []Spec{
 	{Name: "lanes/timestamps.json", Class: Replicated, Policy: Report, Effect: "messages from before a step of the clock may be sent with wrong times", Fix: "Check their times at the destination"},
 	{Name: "lanes/dismissed.json", Class: Replicated, Policy: Report, Effect: "losses that were dismissed may be reported again", Fix: "Dismiss them again"},
 	{Name: "lanes/link-*", Class: Replicated, Policy: Report, Effect: "the upstream's profile and used daily budget may have been reset", Fix: "Check 'sluice upstream list'"},
+	{Name: "lanes/mqtt-*", Class: Replicated, Policy: Report, Hot: true, Effect: "an MQTT downlink may repeat messages or miss a lost session, and the server may keep an older retained message", Fix: "Check the latest commands and retained messages"},
 	{Name: "lanes/*", Class: Replicated, Policy: Report, Effect: "messages may be forwarded again", Fix: duplicates},
 
 	{Name: "abort"},

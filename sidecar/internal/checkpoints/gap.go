@@ -12,6 +12,9 @@ import (
 var downlinkGap = health.Kind{Code: "downlink-gap", Severity: health.Degraded,
 	Fix: "Send again what this edge still needs, then run 'sluice status dismiss'."}
 
+var downlinkRepeats = health.Kind{Code: "downlink-repeats", Severity: health.Notice,
+	Fix: "Check what local consumers have done twice, then run 'sluice status dismiss'."}
+
 // A Cause says why a downlink lacks messages. It is also the cause of the gap record.
 type Cause string
 
@@ -23,7 +26,7 @@ const (
 	Replaced = Cause(fetch.Replaced)
 )
 
-// A Gap describes upstream messages that a downlink will not get.
+// A Gap describes upstream messages that a downlink will not get, or that it may have stored twice.
 type Gap struct {
 	Downlink string `json:"downlink"`
 	From     string `json:"from"` // the upstream topic or subject
@@ -33,11 +36,22 @@ type Gap struct {
 }
 
 func (g Gap) String() string {
-	why := "the upstream deleted before they were fetched"
-	if g.Cause == Moved {
-		why = "its group had passed, because the group was reset or this edge was restored"
-	}
+	why := map[fetch.Cause]string{
+		fetch.Deleted:  "the upstream deleted before they were fetched",
+		fetch.Moved:    "its group had passed, because the group was reset or this edge was restored",
+		fetch.Overflow: "came with QoS 0 while they could not be stored",
+		fetch.TooLarge: "were larger than max_message, or had over 32 KiB of properties",
+	}[fetch.Cause(g.Cause)]
 	switch {
+	case g.Cause == Cause(fetch.SessionLost):
+		return fmt.Sprintf("downlink %s may have missed messages of %s: the server no longer had its session, "+
+			"because that had expired, the server had lost it, or another client had used the client id", g.Downlink, g.From)
+	case g.Cause == Cause(fetch.Redelivered):
+		return fmt.Sprintf("downlink %s may have stored %d messages of %s twice: they have QoS 1, and the server lacked their acknowledgements; "+
+			"messages with QoS 2 are stored once", g.Downlink, g.Messages, g.From)
+	case g.Cause == Cause(fetch.Echoed):
+		return fmt.Sprintf("downlink %s has delivered %d messages of %s that may be this edge's own, which MQTT 3.1.1 cannot tell after an interruption; "+
+			"use MQTT 5, or a filter that leaves out what the edge publishes", g.Downlink, g.Messages, g.From)
 	case g.Cause == Lost:
 		return fmt.Sprintf("downlink %s may have missed messages of %s: the upstream has lost some that it had acknowledged, or was replaced; "+
 			"any that it stores or releases again arrive twice", g.Downlink, g.From)
@@ -58,21 +72,29 @@ func (s *Store) Report(topic string, g Gap) {
 	}
 	s.ledger.Skipped("downlink", skip)
 
+	s.add(&s.content.Gaps, g)
+}
+
+// ReportRepeats makes a problem for messages that may be stored twice. It becomes durable at the next Flush.
+func (s *Store) ReportRepeats(g Gap) { s.add(&s.content.Repeats, g) }
+
+// add counts g in an equal entry of a list, or else appends it.
+func (s *Store) add(list *[]Gap, g Gap) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.content.Gaps, func(known Gap) bool {
+	i := slices.IndexFunc(*list, func(known Gap) bool {
 		known.Messages = g.Messages
 		return known == g
 	})
 	if i >= 0 {
-		s.content.Gaps[i].Messages += g.Messages
+		(*list)[i].Messages += g.Messages
 	} else {
-		s.content.Gaps = append(s.content.Gaps, g)
+		*list = append(*list, g)
 	}
 	s.saver.Changed()
 }
 
-// Problems returns the gaps that have not been dismissed. Unlike the store's list of losses, they follow a fail-over.
+// Problems returns the gaps and repeats that have not been dismissed. Unlike the store's list of losses, they follow a fail-over.
 func (s *Store) Problems() []health.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,15 +102,20 @@ func (s *Store) Problems() []health.Problem {
 	for _, g := range s.content.Gaps {
 		problems.Addf(downlinkGap, g.Downlink, "%s", g)
 	}
+	for _, g := range s.content.Repeats {
+		problems.Addf(downlinkRepeats, g.Downlink, "%s", g)
+	}
 	return problems
 }
 
 // DismissProblems durably ends the problems of the downlink named subject, or all if that is empty.
 func (s *Store) DismissProblems(subject string) (dismissed int, err error) {
 	s.mu.Lock()
-	before := len(s.content.Gaps)
-	s.content.Gaps = slices.DeleteFunc(s.content.Gaps, func(g Gap) bool { return subject == "" || subject == g.Downlink })
-	dismissed = before - len(s.content.Gaps)
+	for _, list := range []*[]Gap{&s.content.Gaps, &s.content.Repeats} {
+		before := len(*list)
+		*list = slices.DeleteFunc(*list, func(g Gap) bool { return subject == "" || subject == g.Downlink })
+		dismissed += before - len(*list)
+	}
 	s.mu.Unlock()
 	if dismissed == 0 {
 		return 0, nil

@@ -35,6 +35,7 @@ type Checkpoint struct {
 type content struct {
 	Checkpoints map[string]map[string]Checkpoint `json:"checkpoints"` // by subscription and cursor
 	Gaps        []Gap                            `json:"gaps,omitempty"`
+	Repeats     []Gap                            `json:"repeats,omitempty"`
 }
 
 // A Store is the checkpoints of a sidecar. It is safe for concurrent use.
@@ -64,7 +65,7 @@ func Open(file *state.File, ledger ingest.Gaps) (*Store, error) {
 }
 
 func (c *content) clone() content {
-	copied := content{Checkpoints: map[string]map[string]Checkpoint{}, Gaps: slices.Clone(c.Gaps)}
+	copied := content{Checkpoints: map[string]map[string]Checkpoint{}, Gaps: slices.Clone(c.Gaps), Repeats: slices.Clone(c.Repeats)}
 	for subscription, sources := range c.Checkpoints {
 		copied.Checkpoints[subscription] = maps.Clone(sources)
 	}

@@ -4,11 +4,9 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net"
 	"slices"
 	"sync"
@@ -45,11 +43,16 @@ type connection struct {
 	socket   net.Conn // below TLS, where Close does not block
 	stream   io.ReadWriter
 	in       *bufio.Reader
+	session  *session // nil if the session is clean
+	maxID    uint16   // the highest packet id of a message
+
+	inPublish bool // the reader is within a PUBLISH
 
 	sources  int         // number of flows; guarded by Driver.mu
 	unwanted atomic.Bool // it gets no new flows
 
 	turn     longlock.Mutex // its holder may publish
+	calling  longlock.Mutex // its holder may use callID
 	room     wake.Signal    // for the holder of turn
 	buffered wake.Signal    // for the writer
 	closed   chan struct{}
@@ -58,6 +61,8 @@ type connection struct {
 	out     []byte
 	flights []flight // oldest first
 	lastID  uint16
+	aliases aliasTable
+	pending *call
 	pong    chan struct{} // closed by the next PINGRESP; nil if none is awaited
 	err     error         // why it is closed
 	refused bool          // the server has closed it while messages were in flight
@@ -71,6 +76,8 @@ type flight struct {
 	size     int
 	topic    string
 	stored   int64 // see publication
+	echo     digest
+	aliased  bool
 	retain   bool
 	dropped  bool // nobody subscribes to it, and it is not retained
 	id       uint16
@@ -82,7 +89,7 @@ func newConnection(s *server, index int, socket net.Conn, meter *link.Meter, tim
 		socket = encrypted.NetConn()
 	}
 	return &connection{
-		server: s, index: index, timeout: timeout, opened: time.Now(), meter: meter, socket: socket,
+		server: s, index: index, timeout: timeout, opened: time.Now(), meter: meter, socket: socket, maxID: callID - 1, aliases: aliasTable{},
 		room: wake.NewSignal(), buffered: wake.NewSignal(), closed: make(chan struct{}),
 	}
 }
@@ -94,7 +101,12 @@ func (c *connection) run() {
 	if c.lifetime > 0 {
 		others.Go(c.expire)
 	}
-	c.close(c.read())
+	ctx, closed := context.WithCancel(context.Background())
+	if c.session != nil {
+		others.Go(func() { c.session.receive(ctx) })
+	}
+	c.close(c.read(ctx))
+	closed()
 	others.Wait()
 }
 
@@ -171,14 +183,21 @@ func (c *connection) reserve(ctx context.Context) error {
 // publishLocked sends the message of a request's slot, and returns false if there is no room. Ids rise, so that a
 // repeated acknowledgement fits no later message.
 func (c *connection) publishLocked(p *publication, r *request, slot int) bool {
-	id := c.lastID%math.MaxUint16 + 1
+	id := c.lastID%c.maxID + 1
 	if len(c.flights) >= c.window || len(c.out) >= maxBuffered || len(c.flights) > 0 && c.flights[0].id == id {
 		return false
 	}
-	c.lastID, c.out = id, p.appendTo(c.out, c.qos, id)
-	c.flights = append(c.flights, flight{request: r, slot: slot, size: p.size(), topic: p.topic, stored: p.stored, retain: p.retain, id: id})
+	sent := c.aliases.apply(*p, &c.limits)
+	c.lastID, c.out = id, sent.appendTo(c.out, c.qos, id)
+	c.flights = append(c.flights, flight{
+		request: r, slot: slot, size: sent.size(), topic: p.topic, stored: p.stored, echo: p.echo, aliased: sent.alias != 0, retain: p.retain, id: id,
+	})
+	if p.echo != 0 {
+		c.session.state.echoes.expect(p.echo)
+	}
 	r.sentLocked(slot)
-	c.meter.Begin(p.size())
+	r.d.CountWire(sent.size())
+	c.meter.Begin(sent.size())
 	if len(c.flights) == 1 {
 		c.allowOldestLocked()
 	}
@@ -197,6 +216,14 @@ func (c *connection) resolveLocked(i int, status forward.Status, err error) {
 	c.meter.End(f.size)
 	if i == 0 && len(c.flights) > 0 {
 		c.allowOldestLocked()
+	}
+	if f.aliased && status == forward.Stored {
+		c.aliases[f.topic].known = true
+	}
+	if f.echo != 0 && status == forward.Stored {
+		c.session.state.echoes.acknowledged(f.echo)
+	} else if f.echo != 0 {
+		c.session.state.echoes.unanswered(f.echo)
 	}
 	f.request.resolvedLocked(&f, status, err)
 	c.room.Notify()
@@ -238,6 +265,15 @@ func (c *connection) endPingLocked() {
 func (c *connection) sendLocked(packet ...byte) {
 	c.out = append(c.out, packet...)
 	c.buffered.Notify()
+}
+
+// sendAckLocked sends a packet that has only a packet id.
+func (c *connection) sendAckLocked(kind byte, id uint16) {
+	first := kind << 4
+	if kind == packets.PUBREL {
+		first |= 2
+	}
+	c.sendLocked(first, 2, byte(id>>8), byte(id))
 }
 
 // write sends the buffered bytes, and keeps the connection alive.
@@ -298,65 +334,12 @@ func (c *connection) expire() {
 // retire closes the connection between two messages.
 func (c *connection) retire() {
 	c.unwanted.Store(true)
-	if c.reserve(context.Background()) == nil {
-		c.close(errRetired)
-		c.turn.Unlock()
-	}
-}
-
-// read handles the server's packets until one fails.
-func (c *connection) read() error {
-	for {
-		kind, body, err := readPacket(c.in)
-		if err == nil {
-			err = c.handle(kind, body)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-func (c *connection) handle(kind byte, body []byte) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case kind == packets.PUBLISH:
-	case kind == packets.PINGRESP:
-		c.endPingLocked()
-	case kind == packets.DISCONNECT:
-		r := decodeReason(kind, body)
-		return r.withPause(&disconnectError{r})
-	case len(body) >= 2 && (c.qos == 1 && kind == packets.PUBACK || c.qos == 2 && (kind == packets.PUBREC || kind == packets.PUBCOMP)):
-		c.acknowledgeLocked(kind, binary.BigEndian.Uint16(body), decodeReason(kind, body[2:]))
-	default:
-		return fmt.Errorf("the server sends an unexpected packet of type %d with %d bytes", kind, len(body))
-	}
-	return nil
-}
-
-// acknowledgeLocked ignores an acknowledgement that no message awaits. With QoS 2 a message counts as stored only at
-// its PUBCOMP: before the PUBREL, a server may drop it with the session.
-func (c *connection) acknowledgeLocked(kind byte, id uint16, r reason) {
-	i := slices.IndexFunc(c.flights, func(f flight) bool { return f.id == id })
-	if i < 0 || c.flights[i].released != (kind == packets.PUBCOMP) {
+	if c.reserve(context.Background()) != nil {
 		return
 	}
-	// Responses to later messages must not hide that the oldest gets none, unless its PUBREL is queued behind them.
-	if i == 0 || c.flights[0].released {
-		c.answeredLocked(i == 0 && kind != packets.PUBREC)
+	defer c.turn.Unlock()
+	if c.session != nil {
+		c.session.finish()
 	}
-	f := &c.flights[i]
-	f.dropped = f.dropped || r.code == codeNoSubscribers && !f.retain
-	switch {
-	case r.code >= codeFailure && f.released:
-		c.resolveLocked(i, forward.Unknown, fmt.Errorf("the server cannot complete a QoS 2 message: %s", r))
-	case r.code >= codeFailure:
-		c.resolveLocked(i, forward.Refused, r.refusal(c, f.topic))
-	case kind == packets.PUBREC:
-		f.released = true
-		c.sendLocked(packets.PUBREL<<4|2, 2, byte(id>>8), byte(id))
-	default:
-		c.resolveLocked(i, forward.Stored, nil)
-	}
+	c.close(errRetired)
 }

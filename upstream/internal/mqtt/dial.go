@@ -136,9 +136,14 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 		}
 		c.meter.Answered()
 	}
-	c.in = bufio.NewReader(c.stream)
+	c.in = bufio.NewReader(progressReader{c})
+	asked := login{version: v, clientID: d.clientID(c.index), user: d.o.User, password: *d.password.Load()}
+	if c.index == 0 {
+		asked.persistent, asked.statusTopic = d.fetcher.list.Load().wantsSession(), d.withEdge(d.o.StatusTopic)
+	}
 	var body []byte
-	if _, err = c.stream.Write(encodeConnect(v, d.clientID(c.index), d.o.User, *d.password.Load())); err == nil {
+	_, err = c.stream.Write(asked.encode())
+	if err == nil {
 		body, err = readConnack(c.in)
 	}
 	if forward.ClosedByPeer(err) {
@@ -146,9 +151,12 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 	} else if err != nil {
 		return err
 	}
-	c.limits, err = decodeConnack(v, body, byte(d.o.QoS))
-	if isAWS(c.server.Address) {
-		c.window = min(c.window, windowAWS)
+	c.limits, err = decodeConnack(&asked, body, byte(d.o.QoS))
+	if isAWS(c.server.Address) { // it does not respond to QoS 2
+		c.window, c.maxQoS = min(c.window, windowAWS), 1
+	}
+	if err == nil && asked.persistent {
+		c.session = newSession(d, c, d.state.Load())
 	}
 	return err
 }

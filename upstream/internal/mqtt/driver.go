@@ -1,10 +1,13 @@
 // Package mqtt is the driver for MQTT 3.1.1 and 5. It uses Paho's codecs and not its clients, which retry and store
 // messages on their own.
 //
-// Each connection has a clean session, so a server never recognizes a message that is sent again. A source uses one
-// connection at a time (pool.go), within the server's limits (connection.go).
+// A server never recognizes a message that is sent again. A source uses one connection at a time (pool.go), within the
+// server's limits (connection.go). With downlinks there is only one connection, which has a persistent session:
 //
-// Lock order: a source's State, Driver.trying, Driver.dialing, a connection's turn, Driver.mu, the connection's mu.
+//	socket ─▶ reader ─▶ inbox ─▶ receiver ─▶ receipts ─▶ spool ─▶ PUBACK
+//
+// Lock order: a source's State, Driver.trying, Driver.dialing, a connection's turn, session.subscribing, the connection's
+// calling, sessionState.receiving, Driver.mu, the connection's mu, sessionState.mu, the mu of a session or of the echoes.
 package mqtt
 
 import (
@@ -22,6 +25,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/template"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
@@ -46,6 +50,14 @@ type Options struct {
 	Timeout  time.Duration // of a handshake or an acknowledgement; default 10 s
 	Network  sockets.Network
 	Logger   *slog.Logger
+
+	// RemovePrefix is taken from each topic that has it, and then AddPrefix is put before each. In them and in
+	// StatusTopic, {edge} is the edge's id.
+	AddPrefix, RemovePrefix string
+	// StatusTopic, if set, has the retained message 1 while the sender is connected, and 0 otherwise.
+	StatusTopic string
+	// OmitMetadata leaves out the user properties that no producer has set, such as the ids of the message and the edge.
+	OmitMetadata bool
 }
 
 // A Driver publishes to an MQTT server. It connects when it is first used, and again after each failure.
@@ -67,6 +79,8 @@ type Driver struct {
 
 	password      atomic.Pointer[string] // replaces o.Password
 	droppedRetain atomic.Bool
+	fetcher       fetcher
+	state         atomic.Pointer[sessionState] // set before the first connection
 
 	mu        sync.Mutex
 	stopped   bool
@@ -74,6 +88,9 @@ type Driver struct {
 	preferred int                         // index of the server to try first
 	growAt    time.Time                   // no further connection is opened before
 	flows     map[forward.Source]*flow
+
+	failingCalls map[string]failingCall // by name
+	statusErr    error                  // why the server does not have the status
 }
 
 // New checks o; it opens no connection.
@@ -87,8 +104,10 @@ func New(o Options) (*Driver, error) {
 	d := &Driver{
 		o: o, version: versions[o.Version], topic: topic, link: link.Wrap(o.Network, link.Hosts(servers)),
 		crowded: wake.NewSignal(),
-		flows:   map[forward.Source]*flow{},
+		flows:   map[forward.Source]*flow{}, failingCalls: map[string]failingCall{},
 	}
+	d.fetcher.d = d
+	d.fetcher.list.Store(new(downlinkList))
 	for _, s := range servers {
 		d.servers = append(d.servers, newServer(s, o.TLS))
 	}
@@ -114,18 +133,43 @@ func (o *Options) check() error {
 		return errors.New("the client id, user and name must be UTF-8 without control characters")
 	case max(len(o.ClientID), len(o.User), len(o.Password)) > mqttprops.MaxString:
 		return errors.New("the client id, user and password have at most 65535 bytes each")
+	case o.StatusTopic != "" && mqttprops.CheckTopic(o.StatusTopic) != nil:
+		return fmt.Errorf("the status topic: %w", mqttprops.CheckTopic(o.StatusTopic))
 	}
-	return nil
+	return mqttprops.Prefixes{Remove: o.RemovePrefix, Add: o.AddPrefix}.Check()
+}
+
+// withEdge replaces {edge} in an option.
+func (d *Driver) withEdge(text string) string { return identity.Expand(text, d.Ledger().Edge()) }
+
+func (d *Driver) prefixes() mqttprops.Prefixes {
+	return mqttprops.Prefixes{Remove: d.withEdge(d.o.RemovePrefix), Add: d.withEdge(d.o.AddPrefix)}
+}
+
+// localTopic returns the local topic under which a reply reaches a topic of the server.
+func (d *Driver) localTopic(topic string) string {
+	if local, ok := d.prefixes().Source(topic); ok {
+		return local
+	}
+	return topic
 }
 
 // Serve opens further connections when they are needed, and closes all when ctx ends.
 func (d *Driver) Serve(ctx context.Context) error {
 	d.locked(func() { d.stopped = false })
+	var announcing sync.WaitGroup
+	if d.o.StatusTopic != "" {
+		announcing.Go(func() { d.keepAnnounced(ctx) })
+	}
 	for d.crowded.Wait(ctx) {
 		d.grow(ctx)
 	}
 	d.locked(func() { d.stopped = true })
+	if c := d.primary(); c.open() && c.session != nil {
+		c.session.finish()
+	}
 	d.closeAll(errStopped)
+	announcing.Wait()
 	d.running.Wait()
 	return nil
 }
@@ -150,19 +194,15 @@ func (d *Driver) Features() forward.Features {
 		Destination: d.destination(), Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, UseSecret: d.usePassword, Link: d.link,
 		CursorSuffices: func() bool { return d.Ledger().AllReceived() },
 		Probe:          d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems, PacedBacklog: true,
+		Downlinks: &d.fetcher,
 	}
 }
 
 // usePassword retires the connections of another password. A server may cut them when that expires, which would repeat
 // the messages in flight.
 func (d *Driver) usePassword(password string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	changed := *d.password.Swap(&password) != password
-	for _, c := range d.conns {
-		if changed && !d.stopped && c.open() {
-			d.running.Go(c.retire)
-		}
+	if before := d.password.Swap(&password); *before != password {
+		d.retireAll()
 	}
 }
 
@@ -172,7 +212,11 @@ func (d *Driver) destination() string {
 		addresses = append(addresses, strings.ToLower(s.Address)+s.pathWithoutQuery())
 	}
 	slices.Sort(addresses)
-	return fmt.Sprintf("mqtt %s topic=%s", strings.Join(slices.Compact(addresses), ","), d.o.Topic)
+	place := fmt.Sprintf("mqtt %s topic=%s", strings.Join(slices.Compact(addresses), ","), d.o.Topic)
+	if d.o.AddPrefix+d.o.RemovePrefix != "" {
+		place += fmt.Sprintf(" add=%s remove=%s", d.o.AddPrefix, d.o.RemovePrefix)
+	}
+	return place
 }
 
 // probe uses the sender's own connection, because a second one with its client id would end that. Pings find
@@ -196,6 +240,9 @@ func (d *Driver) problems(upstream string) (found health.List) {
 	c := d.primary()
 	if c == nil {
 		return nil
+	}
+	if err := d.statusFailure(); err != nil {
+		found.Addf(statusDenied, upstream, "upstream %s does not show this edge as online: %v", upstream, err)
 	}
 	if d.version == 0 && c.version == mqtt311 {
 		found.Addf(downgraded, upstream, "upstream %s rejects MQTT 5; with 3.1.1, messages lose their properties, and the server may acknowledge those that it drops", upstream)

@@ -411,20 +411,43 @@ func TestQueuesGetFurtherConnections(t *testing.T) {
 
 func FuzzResponses(f *testing.F) {
 	f.Add([]byte{0x20, 8, 0, 0, 5, 0x21, 0, 20, 0x24, 1, 0x40, 8, 0, 1, 0x87, 4, 0x1f, 0, 1, '\n', 0x30, 1, 0, 0xe0, 1, 0x95})
+	f.Add([]byte{0x33, 16, 0, 1, 't', 0, 7, 9, 2, 0, 0, 0, 5, 8, 0, 1, 'r', 'x', 0x90, 4, 0xff, 0xff, 0, 0x87})
 	f.Add([]byte{0x20, 2, 0, 1, 0x50, 0xff, 0xff, 0xff, 0x7f})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for in := bufio.NewReader(bytes.NewReader(data)); ; {
-			kind, body, err := readPacket(in)
+			first, length, err := readHeader(in)
 			if err != nil {
 				return
 			}
-			l, err := decodeConnack(mqtt5, body, 2)
+			kind := first >> 4
+			if kind == packets.PUBLISH {
+				checkPublish(t, in, first, length)
+				continue
+			}
+			body, err := readBody(in, length)
+			if err != nil {
+				return
+			}
+			l, err := decodeConnack(&login{version: mqtt5}, body, 2)
 			if err == nil && (l.window < 1 || l.window > maxWindow || l.maxPacket < 1 || l.keepAlive <= 0 || l.qos < 1 || l.qos > 2) {
 				t.Errorf("got the limits %+v", l)
 			}
-			if text := fmt.Sprint(err, decodeReason(kind, body)); len(text) > 2000 || !mqttprops.Plain(text) {
+			if text := fmt.Sprint(err, decodeReason(kind, body), decodeResult(mqtt5, kind, body)); len(text) > 2000 || !mqttprops.Plain(text) {
 				t.Errorf("got the text %q", text)
 			}
 		}
 	})
+}
+
+// checkPublish reads a PUBLISH, which must stay within the limit on payloads and give a message that can be stored.
+func checkPublish(t *testing.T, in *bufio.Reader, first byte, length int) {
+	const maxPayload = 16
+	a, err := readPublish(in, mqtt5, first, length, maxPayload)
+	if err != nil {
+		return
+	}
+	m := a.message(a.topic, a.retain, strings.Clone)
+	if len(m.Body) == 0 || len(m.Body) > maxPayload || !mqttprops.Plain(m.OrderingKey+m.Place) || m.Properties["SLUICE_FROM"] != "" {
+		t.Errorf("got %+v", m)
+	}
 }

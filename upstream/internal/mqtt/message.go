@@ -17,22 +17,59 @@ import (
 // A publication is a PUBLISH without its packet id. It shares the payload with its message.
 type publication struct {
 	topic      string
-	properties []byte // with their length; nil under 3.1.1
+	properties []byte // without their length and the alias
 	payload    []byte
-	stored     int64 // see forward.Unreceived
+	stored     int64  // see forward.Unreceived
+	logOffset  int64  // tells which of two messages is newer
+	echo       digest // 0 unless the server sends it back
+	alias      uint16
+	version    version
 	retain     bool
+	superseded bool // the server has a newer retained message, so this one goes without the flag
 }
 
+// propertyBytes returns the length of the property list.
+func (p *publication) propertyBytes() int {
+	if p.alias != 0 {
+		return len(p.properties) + aliasBytes
+	}
+	return len(p.properties)
+}
+
+func varintBytes(n int) int { return max((bits.Len(uint(n))+6)/7, 1) }
+
 // length returns the bytes after the fixed header.
-func (p *publication) length() int { return 2 + len(p.topic) + 2 + len(p.properties) + len(p.payload) }
+func (p *publication) length() int {
+	n := 2 + len(p.topic) + 2 + len(p.payload)
+	if p.version == mqtt5 {
+		n += varintBytes(p.propertyBytes()) + p.propertyBytes()
+	}
+	return n
+}
 
 // size returns the bytes of the packet.
-func (p *publication) size() int { return 1 + (bits.Len(uint(p.length()))+6)/7 + p.length() }
+func (p *publication) size() int { return 1 + varintBytes(p.length()) + p.length() }
 
 func (p *publication) appendTo(out []byte, qos byte, id uint16) []byte {
-	out = appendHeader(out, qos, p.retain, p.length())
+	out = appendHeader(out, qos, p.retain && !p.superseded, p.length())
 	out = append(binary.BigEndian.AppendUint16(out, uint16(len(p.topic))), p.topic...)
-	return append(append(binary.BigEndian.AppendUint16(out, id), p.properties...), p.payload...)
+	out = binary.BigEndian.AppendUint16(out, id)
+	if p.version == mqtt5 {
+		out = append(binary.AppendUvarint(out, uint64(p.propertyBytes())), p.properties...)
+	}
+	if p.alias != 0 {
+		out = binary.BigEndian.AppendUint16(append(out, packets.PropTopicAlias), p.alias)
+	}
+	return append(out, p.payload...)
+}
+
+// isMetadata reports whether a sidecar adds a property to the messages of its producers.
+func isMetadata(name string) bool {
+	switch name {
+	case message.PropertyUniqueKey, forward.PropertyEdge, mqttprops.Client, mqttprops.Will, mqttprops.EdgeNode:
+		return true
+	}
+	return false
 }
 
 // encode converts an exported message. An error is a *forward.RejectedError.
@@ -40,22 +77,30 @@ func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error
 	var fields mqttprops.Fields
 	var others []packets.User
 	message.EachProperty(m.Properties, func(n, v []byte) bool {
-		if name, value := string(n), string(v); !fields.Set(name, value) && name != mqttprops.Door {
+		if name, value := string(n), string(v); !fields.Set(name, value) && name != mqttprops.Door && (!d.o.OmitMetadata || !isMetadata(name)) {
 			others = append(others, packets.User{Key: name, Value: value})
 		}
 		return true
 	})
-	p = publication{topic: fields.Topic, payload: fields.Payload(m.Body), stored: m.StoreTimestamp, retain: fields.Retain && l.retains}
+	p = publication{
+		topic: fields.Topic, payload: fields.Payload(m.Body), stored: m.StoreTimestamp, logOffset: m.PhysicalOffset,
+		retain: fields.Retain && l.retains, version: l.version,
+	}
 	if d.topic != nil {
 		p.topic = string(d.topic.AppendTo(nil, m))
 	} else if p.topic == "" {
 		p.topic = m.Topic
 	}
+	renamed := fields.Topic != "" && fields.Topic != p.topic
+	p.topic = d.prefixes().Apply(p.topic)
 	if err := mqttprops.CheckTopic(p.topic); err != nil {
 		return p, &forward.RejectedError{Reason: fmt.Sprintf("its topic is %.200q, but %s", p.topic, err)}
 	}
 	if l.version == mqtt5 {
-		if fields.Topic != "" && fields.Topic != p.topic {
+		if fields.Response != "" {
+			fields.Response = d.fetcher.list.Load().serverTopic(fields.Response)
+		}
+		if renamed {
 			others = append(others, packets.User{Key: mqttprops.Topic, Value: fields.Topic})
 		}
 		if p.properties, err = packProperties(m, &fields, others); err != nil {
@@ -71,7 +116,7 @@ func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error
 	return p, nil
 }
 
-// packProperties returns the property list with its length. It has no string on which a server may disconnect.
+// packProperties returns the property list. It has no string on which a server may disconnect.
 func packProperties(m *message.Message, fields *mqttprops.Fields, others []packets.User) ([]byte, error) {
 	p := packets.Properties{ContentType: mqttprops.ToPlain(fields.ContentType), CorrelationData: fields.Correlation, User: others[:0]}
 	if mqttprops.CheckTopic(fields.Response) == nil {
@@ -96,6 +141,5 @@ func packProperties(m *message.Message, fields *mqttprops.Fields, others []packe
 	if longest > mqttprops.MaxString {
 		return nil, fmt.Errorf("one has %d bytes, and the limit is %d", longest, mqttprops.MaxString)
 	}
-	list, err := p.Pack(packets.PUBLISH)
-	return append(binary.AppendUvarint(nil, uint64(len(list))), list...), err
+	return p.Pack(packets.PUBLISH)
 }

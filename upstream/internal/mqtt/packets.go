@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -24,7 +25,8 @@ const (
 var versions = map[string]version{"": 0, "auto": 0, "3.1.1": mqtt311, "5": mqtt5}
 
 const (
-	keepAlive = 5 * time.Minute
+	// keepAlive is for a connection that only publishes. With downlinks or a will, a dead one must be noticed sooner.
+	keepAlive, watchedKeepAlive = 5 * time.Minute, time.Minute
 	// maxRemainingLength is the most that a fixed header can declare.
 	maxRemainingLength = 1<<28 - 1
 	// maxResponse bounds a packet from the server. Paho's codecs would allocate whatever it declares.
@@ -44,51 +46,120 @@ var errNotMQTT = errors.New("the response is not MQTT; check whether the port ne
 
 // limits are what a CONNACK allows.
 type limits struct {
-	version   version
-	window    int // unacknowledged messages
-	maxPacket int // bytes
-	qos       byte
-	retains   bool
-	keepAlive time.Duration
+	version    version
+	window     int // unacknowledged messages
+	maxPacket  int // bytes
+	aliasLimit int
+	qos        byte // of published messages
+	maxQoS     byte
+	retains    bool
+	keepAlive  time.Duration
+
+	sessionPresent bool
 }
 
-func encodeConnect(v version, clientID, user, password string) []byte {
+// A login is the content of a CONNECT.
+type login struct {
+	version                  version
+	clientID, user, password string
+	persistent               bool
+	statusTopic              string // that of the will, or ""
+}
+
+func (l *login) keepAlive() time.Duration {
+	if l.persistent || l.statusTopic != "" {
+		return watchedKeepAlive
+	}
+	return keepAlive
+}
+
+// encode ignores the codecs' errors, which are only for fields that Options.check has ruled out.
+func (l *login) encode() []byte {
 	var out bytes.Buffer
-	// The codecs fail only for fields that Options.check has ruled out.
-	if v == mqtt5 {
+	will, seconds := l.statusTopic != "", uint16(l.keepAlive()/time.Second)
+	var willQoS byte
+	if will {
+		willQoS = 1
+	}
+	if l.version == mqtt5 {
+		var properties packets.Properties
+		if l.persistent { // the session never expires, unless the server has a limit
+			properties.SessionExpiryInterval, properties.ReceiveMaximum = new(uint32(math.MaxUint32)), new(uint16(receiveMaximum))
+		}
 		_, _ = (&packets.Connect{
-			ProtocolName: "MQTT", ProtocolVersion: byte(v), ClientID: clientID, CleanStart: true, KeepAlive: uint16(keepAlive / time.Second),
-			UsernameFlag: user != "", Username: user, PasswordFlag: password != "", Password: []byte(password), Properties: new(packets.Properties),
+			ProtocolName: "MQTT", ProtocolVersion: byte(l.version), ClientID: l.clientID, CleanStart: !l.persistent, KeepAlive: seconds,
+			UsernameFlag: l.user != "", Username: l.user, PasswordFlag: l.password != "", Password: []byte(l.password), Properties: &properties,
+			WillFlag: will, WillRetain: will, WillQOS: willQoS, WillTopic: l.statusTopic, WillMessage: []byte(statusOffline), WillProperties: new(packets.Properties),
 		}).WriteTo(&out)
 		return out.Bytes()
 	}
 	_ = (&packets3.ConnectPacket{
 		FixedHeader:  packets3.FixedHeader{MessageType: packets3.Connect},
-		ProtocolName: "MQTT", ProtocolVersion: byte(v), ClientIdentifier: clientID, CleanSession: true, Keepalive: uint16(keepAlive / time.Second),
-		UsernameFlag: user != "" || password != "", Username: user, PasswordFlag: password != "", Password: []byte(password),
+		ProtocolName: "MQTT", ProtocolVersion: byte(l.version), ClientIdentifier: l.clientID, CleanSession: !l.persistent, Keepalive: seconds,
+		UsernameFlag: l.user != "" || l.password != "", Username: l.user, PasswordFlag: l.password != "", Password: []byte(l.password),
+		WillFlag: will, WillRetain: will, WillQos: willQoS, WillTopic: l.statusTopic, WillMessage: []byte(statusOffline),
 	}).Write(&out)
 	return out.Bytes()
 }
 
-// readPacket returns the type of the next packet, and what follows its fixed header. It skips the content of
-// a PUBLISH, which a server may send because it subscribes its clients by itself.
-func readPacket(in *bufio.Reader) (kind byte, body []byte, err error) {
-	first, err := in.ReadByte()
+// The options of a subscription under MQTT 5.
+const noLocal, retainAsPublished, retainedIfNew = 1 << 2, 1 << 3, 1 << 4
+
+func encodeSubscribe(v version, filter string, qos byte) []byte {
+	if v == mqtt5 {
+		qos |= noLocal | retainAsPublished | retainedIfNew
+	}
+	return encodeFilterRequest(packets.SUBSCRIBE, v, filter, qos)
+}
+
+func encodeUnsubscribe(v version, filter string) []byte {
+	return encodeFilterRequest(packets.UNSUBSCRIBE, v, filter)
+}
+
+func encodeFilterRequest(kind byte, v version, filter string, options ...byte) []byte {
+	body := binary.BigEndian.AppendUint16(nil, callID)
+	if v == mqtt5 {
+		body = append(body, 0) // no properties
+	}
+	body = append(append(binary.BigEndian.AppendUint16(body, uint16(len(filter))), filter...), options...)
+	return append(binary.AppendUvarint([]byte{kind<<4 | 2}, uint64(len(body))), body...)
+}
+
+// decodeResult reads what follows the packet id in a PUBACK, or in the response to a request with one filter.
+func decodeResult(v version, kind byte, rest []byte) (r reason) {
+	if kind == packets.PUBACK || len(rest) == 0 {
+		return decodeReason(kind, rest)
+	}
+	last := len(rest) - 1
+	r.code = reasonCode(rest[last])
+	if v == mqtt5 && r.code >= codeFailure {
+		p, _ := decodeProperties(kind, rest[:last]) // the code counts without its text
+		r.text = serverText(p.ReasonString)
+	}
+	return r
+}
+
+// readHeader returns the first byte of the next packet, and the number of bytes after its fixed header.
+func readHeader(in *bufio.Reader) (first byte, length int, err error) {
+	first, err = in.ReadByte()
 	if err != nil {
-		return 0, nil, err
+		return 0, 0, err
 	}
-	length, err := binary.ReadUvarint(in)
-	switch kind = first >> 4; {
-	case err != nil:
-	case kind == packets.PUBLISH && length <= maxRemainingLength:
-		_, err = in.Discard(int(length))
-	case length > maxResponse:
-		err = fmt.Errorf("the server sends a packet of %d bytes; the limit is %d", length, maxResponse)
-	default:
-		body = make([]byte, length)
-		_, err = io.ReadFull(in, body)
+	declared, err := binary.ReadUvarint(in)
+	most := uint64(maxResponse)
+	if first>>4 == packets.PUBLISH {
+		most = maxRemainingLength
 	}
-	return kind, body, err
+	if err == nil && declared > most {
+		return 0, 0, fmt.Errorf("the server sends a packet of %d bytes; the limit is %d", declared, most)
+	}
+	return first, int(declared), err
+}
+
+func readBody(in *bufio.Reader, length int) ([]byte, error) {
+	body := make([]byte, length)
+	_, err := io.ReadFull(in, body)
+	return body, err
 }
 
 func readConnack(in *bufio.Reader) ([]byte, error) {
@@ -97,16 +168,21 @@ func readConnack(in *bufio.Reader) ([]byte, error) {
 	} else if first[0] != packets.CONNACK<<4 {
 		return nil, errNotMQTT
 	}
-	_, body, err := readPacket(in)
-	return body, err
+	_, length, err := readHeader(in)
+	if err != nil {
+		return nil, err
+	}
+	return readBody(in, length)
 }
 
-// decodeConnack returns the limits of a connection that asked for a version and wants to publish with a QoS.
-func decodeConnack(v version, body []byte, qos byte) (limits, error) {
-	l := limits{version: v, window: maxWindow, maxPacket: maxRemainingLength, qos: qos, retains: true, keepAlive: keepAlive}
+// decodeConnack returns the limits of a connection that has sent a login and wants to publish with a QoS.
+func decodeConnack(asked *login, body []byte, qos byte) (limits, error) {
+	v := asked.version
+	l := limits{version: v, window: maxWindow, maxPacket: maxRemainingLength, qos: qos, maxQoS: 2, retains: true, keepAlive: asked.keepAlive()}
 	if len(body) < 2 {
 		return l, errNotMQTT
 	}
+	l.sessionPresent = body[0]&1 != 0
 	code := reasonCode(body[1])
 	is311 := v == mqtt311 || code < codeFailure && (len(body) == 2 || code != codeSuccess)
 	switch {
@@ -126,10 +202,13 @@ func decodeConnack(v version, body []byte, qos byte) (limits, error) {
 		return l, &connectError{reason{code, serverText(p.ReasonString)}, code == codeUnsupportedVersion}
 	}
 	l.window, l.maxPacket = limit(p.ReceiveMaximum, maxWindow), limit(p.MaximumPacketSize, maxRemainingLength)
-	l.keepAlive = time.Duration(limit(p.ServerKeepAlive, int(keepAlive/time.Second))) * time.Second
+	l.keepAlive = time.Duration(limit(p.ServerKeepAlive, int(l.keepAlive/time.Second))) * time.Second
+	if p.TopicAliasMaximum != nil {
+		l.aliasLimit = min(int(*p.TopicAliasMaximum), maxAliases)
+	}
 	l.retains = p.RetainAvailable == nil || *p.RetainAvailable != 0
 	if p.MaximumQOS != nil {
-		l.qos = min(qos, *p.MaximumQOS)
+		l.qos, l.maxQoS = min(qos, *p.MaximumQOS), min(l.maxQoS, *p.MaximumQOS)
 	}
 	if l.qos == 0 {
 		return l, &connectError{reason: reason{codeQoSNotSupported, "it allows only QoS 0, which has no acknowledgements"}}
@@ -171,7 +250,7 @@ func decodeReason(kind byte, rest []byte) (r reason) {
 func appendHeader(to []byte, qos byte, retain bool, length int) []byte {
 	first := packets.PUBLISH<<4 | qos<<1
 	if retain {
-		first |= 1
+		first |= flagRetain
 	}
 	return binary.AppendUvarint(append(to, first), uint64(length))
 }

@@ -62,13 +62,51 @@ func (d *Driver) connected(ctx context.Context) (c *connection, err error) {
 		} else if stopped {
 			return errStopped
 		}
-		if c, err = d.dialAny(ctx, first); err != nil {
-			return err
-		}
-		d.o.Logger.Debug("mqtt connected", "server", c.server.Address, "version", c.version, "window", c.window)
-		return d.adopt(c)
+		c, err = d.open(ctx, first)
+		return err
 	})
 	return c, err
+}
+
+// open makes the first connection. No message is published on it before it has its subscriptions and its status.
+func (d *Driver) open(ctx context.Context, first int) (*connection, error) {
+	state, err := forward.Shared(d.Ledger(), "mqtt", func(where forward.Storage) (*sessionState, error) { return openState(where, d.o.Logger) })
+	if err != nil {
+		return nil, err
+	}
+	d.state.Store(state)
+	c, err := d.dialAny(ctx, first)
+	if err != nil {
+		return nil, err
+	}
+	d.o.Logger.Debug("mqtt connected", "server", c.server.Address, "version", c.version, "window", c.window)
+	c.turn.Lock()
+	defer c.turn.Unlock()
+	if err := d.adopt(c); err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { c.close(context.Cause(ctx)) })()
+	if c.session != nil {
+		if err := c.session.begin(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if d.o.StatusTopic == "" {
+		return c, nil
+	}
+	d.announce(c)
+	return c, c.failure()
+}
+
+// retireAll closes each connection between two messages.
+func (d *Driver) retireAll() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, c := range d.conns {
+		if !d.stopped && c.open() {
+			d.running.Go(c.retire)
+		}
+	}
 }
 
 // adopt runs a new connection.
@@ -139,11 +177,12 @@ func (d *Driver) emptiestLocked(best *connection) *connection {
 }
 
 // windowFull asks for another connection if that would help a source on c. Under 3.1.1 there is none: access rules
-// may depend on the client id, and a server may acknowledge the messages that it denies.
+// may depend on the client id, and a server may acknowledge the messages that it denies. Nor is there with downlinks, to
+// which the server would send the messages of another client id back.
 func (d *Driver) windowFull(c *connection) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.o.ClientID == "" && c.version == mqtt5 && c.sources > 1 && d.nextIndexLocked() > 0 {
+	if d.o.ClientID == "" && c.version == mqtt5 && c.session == nil && c.sources > 1 && d.nextIndexLocked() > 0 {
 		d.crowded.Notify()
 	}
 }
@@ -165,7 +204,7 @@ func (d *Driver) grow(ctx context.Context) {
 	d.mu.Lock()
 	primary, index := d.conns[0], d.nextIndexLocked()
 	d.mu.Unlock()
-	if index <= 0 || primary.version != mqtt5 {
+	if index <= 0 || primary.version != mqtt5 || d.fetcher.list.Load().wantsSession() {
 		return
 	}
 	// A server that takes the user's name as the client id closes the first connection, which must be empty then.

@@ -25,6 +25,8 @@ type request struct {
 	flow *flow
 	ms   []message.Message
 	sent bool // Settle will be called
+	// unsaved means that Send may have changed the table of topics.
+	unsaved bool
 
 	// Guarded by the connection's mu until Settle.
 	slots      []forward.Slot // nil once they are settled
@@ -116,7 +118,6 @@ func (r *request) publishAll() (n int, err error) {
 		if err != nil {
 			return n, err
 		}
-		r.d.CountWire(p.size())
 		// While the server refuses a message, each attempt would let more of the later ones overtake it.
 		if r.t.Retrying {
 			return n + 1, errOneByOne
@@ -185,6 +186,15 @@ func (r *request) publishAlone(p *publication, slot int) error {
 
 func (r *request) publishInTurn(p *publication, slot int) error {
 	c, failed, full := r.flow.conn, false, false
+	state := r.d.state.Load()
+	if p.retain { // in the turn, which decides the order at the server
+		r.unsaved, p.superseded = true, !state.mayRetain(p)
+	}
+	if c.session.willEcho(p.topic) {
+		r.unsaved, p.echo = true, digestOf(p.topic, p.payload)
+		state.changeTopic(p.topic, func(row *topicRow) { row.Echoed = true })
+		state.echoes.awaitRoom(r.ctx)
+	}
 	err := c.await(r.ctx, func() bool {
 		failed, full = r.flow.failed.Load(), full || len(c.flights) >= c.window
 		return failed || c.publishLocked(p, r, slot)
@@ -227,6 +237,9 @@ func (r *request) resolvedLocked(f *flight, status forward.Status, err error) {
 }
 
 func (r *request) Wait() {
+	if r.unsaved {
+		r.d.state.Load().flushOrLog()
+	}
 	c := r.flow.conn
 	c.mu.Lock()
 	answered := make(chan struct{})

@@ -1,0 +1,180 @@
+package mqtt
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+const (
+	flagRetain, flagDuplicate = 1, 8 // in the first byte of a PUBLISH
+	propertyTTL               = "SLUICE_TTL"
+	maxProperties             = 32 << 10 // bytes; no stored message can have more
+)
+
+var errMalformedPublish = errors.New("the server sends a malformed PUBLISH")
+
+// An arrival is a PUBLISH from the server, or a PUBREL.
+type arrival struct {
+	topic      string
+	payload    []byte
+	properties []byte // with their length; nil under 3.1.1
+	digest     digest
+	id         uint16
+	qos        byte
+
+	release, retain, duplicate bool
+	oversized                  bool  // it was read only in part
+	sequence                   int64 // with which it is to be stored; 0 if it is skipped
+
+	// Set by the inbox.
+	at             time.Time
+	afterQuiet     bool // the server had nothing queued before it
+	afterSubscribe bool // it may be a retained message that a SUBSCRIBE has asked for
+}
+
+// size returns about the bytes that it takes in memory.
+func (a *arrival) size() int { return 256 + len(a.topic) + len(a.payload) + len(a.properties) }
+
+// readPublish reads the rest of a PUBLISH with that first byte. It discards the payload of an oversized message.
+func readPublish(in *bufio.Reader, v version, first byte, length, maxPayload int) (a arrival, err error) {
+	a = arrival{qos: first >> 1 & 3, retain: first&flagRetain != 0, duplicate: first&flagDuplicate != 0}
+	packet := fieldReader{in: in, left: length}
+	a.topic = string(packet.bytes(int(packet.uint16())))
+	if a.qos > 0 {
+		a.id = packet.uint16()
+	}
+	if v == mqtt5 {
+		n := packet.varint()
+		if n > maxProperties {
+			packet.discard(n)
+			n, a.oversized = 0, true
+		}
+		a.properties = append(binary.AppendUvarint(nil, uint64(n)), packet.bytes(n)...)
+	}
+	a.oversized = a.oversized || packet.left > maxPayload
+	if a.oversized {
+		packet.discard(packet.left)
+	}
+	a.payload = packet.bytes(packet.left)
+	if packet.err == nil && (a.qos > 2 || a.topic == "") {
+		return a, errMalformedPublish
+	}
+	a.digest = digestOf(a.topic, a.payload)
+	return a, packet.err
+}
+
+// A fieldReader reads the fields of one packet. After an error it returns zero values.
+type fieldReader struct {
+	in   *bufio.Reader
+	left int
+	err  error
+}
+
+func (r *fieldReader) consume(n int) bool {
+	if r.err == nil && n > r.left {
+		r.err = errMalformedPublish
+	}
+	if r.err == nil {
+		r.left -= n
+	}
+	return r.err == nil
+}
+
+func (r *fieldReader) bytes(n int) []byte {
+	if !r.consume(n) {
+		return nil
+	}
+	field := make([]byte, n)
+	_, r.err = io.ReadFull(r.in, field)
+	return field
+}
+
+func (r *fieldReader) discard(n int) {
+	if r.consume(n) {
+		_, r.err = r.in.Discard(n)
+	}
+}
+
+func (r *fieldReader) uint16() uint16 {
+	if field := r.bytes(2); r.err == nil {
+		return binary.BigEndian.Uint16(field)
+	}
+	return 0
+}
+
+func (r *fieldReader) varint() (n int) {
+	for shift := 0; shift < 28; shift += 7 {
+		field := r.bytes(1)
+		if r.err != nil {
+			return 0
+		}
+		n |= int(field[0]&0x7f) << shift
+		if field[0] < 0x80 {
+			return n
+		}
+	}
+	r.err = errMalformedPublish
+	return 0
+}
+
+// message returns the arrival as the MQTT input would store it under a local name. replyTopic turns the server's
+// response topic into a local one. Malformed properties are left out.
+func (a *arrival) message(name string, retain bool, replyTopic func(string) string) fetch.Message {
+	var p packets.Properties
+	if len(a.properties) > 1 && p.Unpack(bytes.NewBuffer(a.properties), packets.PUBLISH) != nil {
+		p = packets.Properties{}
+	}
+	props := map[string]string{}
+	for _, u := range p.User {
+		if key := storedName(u.Key); props[key] != "" {
+			props[key] += "," + u.Value
+		} else {
+			props[key] = u.Value
+		}
+	}
+	props[mqttprops.Topic], props[mqttprops.ContentType] = name, p.ContentType
+	props[mqttprops.Correlation] = base64.StdEncoding.EncodeToString(p.CorrelationData)
+	if p.ResponseTopic != "" {
+		props[mqttprops.Response] = replyTopic(p.ResponseTopic)
+	}
+	if p.MessageExpiry != nil { // the server has deducted the time for which the message has waited
+		props[propertyTTL] = fmt.Sprintf("%ds", max(*p.MessageExpiry, 1))
+	}
+	if retain {
+		props[mqttprops.Retain] = "true"
+	}
+	m := fetch.Message{Body: a.payload, Properties: props, OrderingKey: mqttprops.ToPlain(name), Place: serverText(a.topic), Stored: a.at}
+	if len(m.Body) == 0 {
+		m.Body, props[mqttprops.Empty] = mqttprops.EmptyBody, "true"
+	}
+	return m
+}
+
+// storedName returns the property that keeps a user property. Those with which sidecars describe a message keep their
+// meaning, and other reserved names get a prefix.
+func storedName(name string) string {
+	switch name {
+	case message.PropertyUniqueKey, message.PropertyKeys, message.PropertyTags, forward.PropertyEdge, origin.Property, identity.PropertyVia, propertyTTL:
+		return name
+	}
+	if message.IsSystemProperty(name) || name == message.PropertyInnerNum || strings.HasPrefix(name, "SLUICE_") || strings.HasPrefix(name, mqttprops.Prefix) {
+		return mqttprops.User + name
+	}
+	return name
+}

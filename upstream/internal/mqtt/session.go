@@ -1,0 +1,148 @@
+package mqtt
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/eclipse/paho.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
+)
+
+// idsQoS2 is the number of packet ids that QoS 2 messages use in a persistent session. The server remembers an id until
+// it is released, and would drop another message with it as a repeat. A crash leaves no record of those ids, so each
+// connection begins by releasing all of them.
+const idsQoS2 = 32
+
+// A session is a connection's use of the persistent session that downlinks need.
+type session struct {
+	d      *Driver
+	c      *connection
+	state  *sessionState
+	inbox  *inbox
+	intact map[string]bool // the filters that the server has kept since an earlier connection
+
+	subscribing longlock.Mutex
+	granted     map[string]bool // on this connection; guarded by subscribing
+
+	mu      sync.Mutex
+	active  []string            // the filters for which the server sends messages, as far as is known
+	dropped map[*downlink]int64 // QoS 0 messages that are not reported yet
+}
+
+func newSession(d *Driver, c *connection, state *sessionState) *session {
+	s := &session{
+		d: d, c: c, state: state, inbox: newInbox(), intact: state.resume(c.sessionPresent),
+		granted: map[string]bool{}, dropped: map[*downlink]int64{},
+	}
+	for filter, intact := range s.intact {
+		s.setActive(filter, intact)
+	}
+	if c.qos == 2 {
+		c.maxID, c.window = idsQoS2, min(c.window, idsQoS2)
+	}
+	return s
+}
+
+// begin prepares the session before the first message is published. Only a failure of the connection is an error.
+func (s *session) begin(ctx context.Context) error {
+	if s.c.qos == 2 && s.c.sessionPresent {
+		if err := s.c.releaseAll(ctx); err != nil {
+			return err
+		}
+	}
+	links := s.d.fetcher.list.Load().all
+	for filter := range s.state.filters() {
+		if len(links) > 0 && !slices.ContainsFunc(links, func(l *downlink) bool { return l.filter == filter }) {
+			s.unsubscribe(filter)
+		}
+	}
+	for _, l := range links {
+		_ = s.subscribe(ctx, l) // the downlink's own call reports a failure
+	}
+	return s.c.failure()
+}
+
+// releaseAll completes the QoS 2 messages that an earlier connection has left at the server. The ping comes back after
+// all responses, which could otherwise pass for those of new messages.
+func (c *connection) releaseAll(ctx context.Context) error {
+	c.mu.Lock()
+	for id := range c.maxID {
+		c.sendAckLocked(packets.PUBREL, id+1)
+	}
+	c.mu.Unlock()
+	return c.ping(ctx)
+}
+
+// subscribe makes sure that the server has granted a downlink's filter on this connection. It asks even if the session is
+// present, since the server may have gone back to a saved state, or its rules may have changed.
+func (s *session) subscribe(ctx context.Context, l fetch.Downlink) error {
+	if err := s.subscribing.LockContext(ctx); err != nil {
+		return err
+	}
+	defer s.subscribing.Unlock()
+	filter := l.Subscription().From
+	if s.granted[filter] {
+		return nil
+	}
+	if row := s.state.filters()[filter]; row != nil && row.Lost {
+		l.ReportGap(fetch.SessionLost, 0)
+		if err := l.Flush(ctx); err != nil {
+			l.Logger().Warn("cannot save the gap of a lost MQTT session", "err", err)
+		}
+		s.state.setFilter(filter, false)
+	}
+	s.inbox.expectRetained()
+	s.setActive(filter, true)
+	if err := s.d.attempt(s.c, "the subscription to "+filter, packets.SUBACK, encodeSubscribe(s.c.version, filter, s.c.maxQoS)); err != nil {
+		s.setActive(filter, s.intact[filter])
+		return err
+	}
+	s.granted[filter] = true
+	s.state.setFilter(filter, true)
+	return nil
+}
+
+// unsubscribe ends the subscription of a former downlink. After a failure, the next connection tries again.
+func (s *session) unsubscribe(filter string) {
+	err := s.d.attempt(s.c, "the end of the subscription to "+filter, packets.UNSUBACK, encodeUnsubscribe(s.c.version, filter))
+	if err != nil {
+		s.d.o.Logger.Warn("cannot unsubscribe from the filter of a former downlink; dropping its messages", "filter", filter, "err", err)
+		return
+	}
+	s.setActive(filter, false)
+	s.state.setFilter(filter, false)
+}
+
+func (s *session) setActive(filter string, active bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.active = slices.DeleteFunc(s.active, func(each string) bool { return each == filter })
+	if active {
+		s.active = append(s.active, filter)
+	}
+}
+
+// willEcho reports whether the server sends a message to a topic back. A nil session has no echoes.
+func (s *session) willEcho(topic string) bool {
+	if s == nil || s.c.version != mqtt311 {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.active, func(filter string) bool { return mqttprops.Matches(filter, topic) })
+}
+
+// A deniedError is the server's refusal of a request that is not a forwarded message.
+type deniedError struct {
+	request string
+	reason
+}
+
+func (e *deniedError) Error() string {
+	return fmt.Sprintf("the server denies %s: %s", e.request, e.reason)
+}

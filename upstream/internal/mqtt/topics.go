@@ -1,0 +1,97 @@
+package mqtt
+
+import (
+	"slices"
+	"strconv"
+)
+
+// maxTopics bounds the table of topics. When it is full, the quarter that has not changed for longest is dropped.
+const maxTopics = 1 << 15
+
+// A topicRow is what has last crossed the bridge under one of the server's topics. It keeps an older retained message
+// from replacing a newer one, and a retained message of the server from being delivered at each subscription.
+type topicRow struct {
+	Offset   int64  `json:"offset,omitempty"`   // in the log, of the newest retained message that was published
+	Last     digest `json:"last,omitempty"`     // of the last message, in either direction, that may have been retained
+	Retained bool   `json:"retained,omitempty"` // the server is known to have a retained message
+	Echoed   bool   `json:"echoed,omitempty"`   // a message was published that the server sends back
+	Used     int64  `json:"used"`               // rises with each change of any row
+}
+
+func topicKey(topic string) string { return strconv.FormatUint(uint64(digestOf(topic, nil)), 36) }
+
+// restoreTopics corrects the offsets of records that a power cut has taken from the log, because newer ones get them.
+func (s *sessionState) restoreTopics(logEnd int64) {
+	for key, row := range s.rows.Topics {
+		s.uses = max(s.uses, row.Used)
+		if row.Offset > logEnd {
+			corrected := *row
+			corrected.Offset = logEnd
+			setRow(s.rows.Topics, s.unsaved.Topics, key, &corrected)
+			s.saver.Changed()
+		}
+	}
+	s.flushOrLog()
+}
+
+// topic returns the row of a topic, which is zero if there is none.
+func (s *sessionState) topic(topic string) topicRow {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if row := s.rows.Topics[topicKey(topic)]; row != nil {
+		return *row
+	}
+	return topicRow{}
+}
+
+// changeTopic lets change edit the row of a topic. The next flush saves it.
+func (s *sessionState) changeTopic(topic string, change func(*topicRow)) {
+	key := topicKey(topic)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var before topicRow
+	if row := s.rows.Topics[key]; row != nil {
+		before = *row
+	}
+	after := before
+	change(&after)
+	if after == before {
+		return
+	}
+	s.uses++
+	after.Used = s.uses
+	setRow(s.rows.Topics, s.unsaved.Topics, key, &after)
+	s.saver.Changed()
+	if len(s.rows.Topics) > maxTopics {
+		s.evictTopicsLocked()
+	}
+}
+
+func (s *sessionState) evictTopicsLocked() {
+	uses := make([]int64, 0, len(s.rows.Topics))
+	for _, row := range s.rows.Topics {
+		uses = append(uses, row.Used)
+	}
+	slices.Sort(uses)
+	for key, row := range s.rows.Topics {
+		if row.Used <= uses[len(uses)/4] {
+			setRow(s.rows.Topics, s.unsaved.Topics, key, nil)
+		}
+	}
+}
+
+// mayRetain records a retained message that is about to be published, and returns false if a newer one has overtaken it.
+// The row must be saved before the message is settled. After an earlier power cut, the message is published again.
+func (s *sessionState) mayRetain(p *publication) (newest bool) {
+	if s.file == nil { // the offsets of a program's messages need not be those of one log
+		return true
+	}
+	sum := digestOf(p.topic, p.payload)
+	s.changeTopic(p.topic, func(row *topicRow) {
+		newest = p.logOffset >= row.Offset
+		if newest {
+			row.Offset, row.Last, row.Retained = p.logOffset, sum, len(p.payload) > 0
+		}
+	})
+	return newest
+}
