@@ -134,6 +134,9 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
 	p := publication{Topic: f.Topic, Payload: body, QoS: 1}
 	p.takeStored(m.Properties)
+	if bridged { // its topic is its ordering key, which the sender has not set
+		p.User = slices.DeleteFunc(p.User, func(u userProperty) bool { return u.Key == message.PropertyShardingKey && u.Val == p.Name })
+	}
 	if token := replyto.TokenOf(m.Properties); token != "" && p.Response == "" {
 		p.Response = replyPrefix + token
 	}

@@ -5,6 +5,7 @@ package destinations
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -63,6 +64,8 @@ type status struct {
 	Health            []problem
 	Backlog, Unsorted int
 	Refused           int
+	Downlinks         []struct{ Stored int }
+	Upstreams         []struct{ Forwarded int }
 	Gaps              struct{ Records int }
 	DeadLetters       struct{ Messages int } `json:"dead_letters"`
 }
@@ -75,7 +78,9 @@ func (s status) degradedOnlyBy(code string) bool {
 
 func (s status) drained() bool { return s.Backlog+s.Unsorted == 0 }
 
+// offline also allows a downlink of the same upstream to be offline.
 func (s status) offline() bool {
+	s.Health = slices.DeleteFunc(slices.Clone(s.Health), func(p problem) bool { return p.Code == "downlink-offline" })
 	return s.degradedOnlyBy("upstream-offline") && s.Backlog > 0
 }
 

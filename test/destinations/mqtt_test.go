@@ -11,15 +11,19 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 )
 
+func (r *recipe) startMosquitto(address string) *server {
+	// Started by root, mosquitto would change to a user that cannot write the test's directory.
+	local := fmt.Sprintf("listener %s 127.0.0.1\nallow_anonymous true\nuser root\n", port(address))
+	return startServer(r.t, listens(address), "mosquitto", "-c", r.write("mosquitto.conf", r.block("mosquitto.conf")+local))
+}
+
 // The subscriber is away until the end, so mosquitto must keep its session across the restart, and more than its default of
 // 1,000 messages. The subscriber's speed does not matter.
 func TestMQTT(t *testing.T) {
 	t.Parallel()
 	address := harness.FreeAddr(t)
 	r := newRecipe(t, "mqtts://mqtt.example.com:8883", "mqtt://"+address, "127.0.0.1:1883", harness.FreeAddr(t))
-	// Started by root, mosquitto would change to a user that cannot write the test's directory.
-	local := fmt.Sprintf("listener %s 127.0.0.1\nallow_anonymous true\nuser root\n", port(address))
-	central := startServer(t, listens(address), "mosquitto", "-c", r.write("mosquitto.conf", r.block("mosquitto.conf")+local))
+	central := r.startMosquitto(address)
 	at := " -h 127.0.0.1 -p " + port(address)
 	subscribe := strings.ReplaceAll(r.inline("mosquitto_sub -q"), "'", "") + at // no shell removes the quotes
 	run(t, strings.Fields(subscribe+" -E")...)

@@ -24,6 +24,8 @@ type Message struct {
 	packets.Publish
 	Client string
 	Stored time.Time
+	// Aliased means that the packet had an alias in place of the topic.
+	Aliased bool
 }
 
 // A Verdict is the server's reaction to a message. The zero value accepts it.
@@ -44,6 +46,8 @@ type Config struct {
 	// Reject returns the bytes with which a connection is rejected before it is closed.
 	Reject func(version byte, client string) (response []byte, rejected bool)
 	Judge  func(Message) Verdict
+	// Grant decides about a subscription, for which the server never sends a message.
+	Grant func(filter string) Verdict
 }
 
 // Counts are what a Server has seen.
@@ -62,11 +66,12 @@ type Server struct {
 	sessions map[*session]bool
 	messages []Message
 	counts   Counts
+	kept     map[string]map[uint16]Message // the unreleased QoS 2 messages of persistent sessions, by client
 }
 
 // Start runs a server until the test ends.
 func Start(t testing.TB, network sockets.Network, config Config) *Server {
-	s := &Server{t: t, network: network, address: "127.0.0.1:0", config: config, sessions: map[*session]bool{}}
+	s := &Server{t: t, network: network, address: "127.0.0.1:0", config: config, sessions: map[*session]bool{}, kept: map[string]map[uint16]Message{}}
 	s.Restart()
 	t.Cleanup(s.Stop)
 	return s
@@ -85,7 +90,7 @@ func (s *Server) Restart() {
 	s.locked(func() { s.listener = listener })
 	s.running.Go(func() {
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
-			c := &session{server: s, conn: conn, responses: make(chan response, 1<<10), unreleased: map[uint16]Message{}}
+			c := &session{server: s, conn: conn, responses: make(chan response, 1<<10), unreleased: map[uint16]Message{}, aliases: map[uint16]string{}}
 			s.locked(func() {
 				if s.sessions[c] = true; s.listener == nil {
 					_ = conn.Close()
@@ -142,6 +147,7 @@ type session struct {
 	takenOver  bool
 	inFlight   int
 	unreleased map[uint16]Message
+	aliases    map[uint16]string
 }
 
 type response struct {
@@ -204,9 +210,14 @@ func (c *session) handle(first byte, body []byte) (r response, open bool) {
 		return c.publish(first, body)
 	case first == packets.PUBREL<<4|2:
 		id := binary.BigEndian.Uint16(body)
-		c.store(c.unreleased[id])
-		delete(c.unreleased, id)
-		return response{packet: []byte{packets.PUBCOMP << 4, 2, body[0], body[1]}, completes: true}, true
+		m, known := c.unreleased[id]
+		if known {
+			c.store(m)
+			delete(c.unreleased, id)
+		}
+		return response{packet: []byte{packets.PUBCOMP << 4, 2, body[0], body[1]}, completes: known}, true
+	case first == packets.SUBSCRIBE<<4|2 && s.config.Grant != nil:
+		return c.subscribe(body)
 	case first == packets.PINGREQ<<4:
 		s.counts.Pings++
 		return response{packet: []byte{packets.PINGRESP << 4, 0}}, true
@@ -216,18 +227,58 @@ func (c *session) handle(first byte, body []byte) (r response, open bool) {
 	}
 }
 
+// subscribe handles a SUBSCRIBE with one filter and no properties.
+func (c *session) subscribe(body []byte) (r response, open bool) {
+	head := len("id")
+	if c.version == 5 {
+		head++
+	}
+	v := c.server.config.Grant(string(body[head+2 : len(body)-1]))
+	if v.Close {
+		return response{packet: c.disconnect(v.Code)}, false
+	}
+	return response{packet: slices.Concat([]byte{packets.SUBACK << 4, byte(head + 1)}, body[:head], []byte{v.Code})}, true
+}
+
+// resume reports whether the client continues a persistent session.
+func (c *session) resume(clean bool) (present bool) {
+	s := c.server
+	if clean {
+		delete(s.kept, c.client)
+		return false
+	}
+	kept, present := s.kept[c.client]
+	if present {
+		c.unreleased = kept
+	}
+	s.kept[c.client] = c.unreleased
+	return present
+}
+
+// resolveAlias completes a message that has only an alias. A refused message does not define one.
+func (c *session) resolveAlias(m *Message) {
+	alias, most := m.Properties.TopicAlias, c.server.config.Limits.TopicAliasMaximum
+	if alias != nil && m.Topic == "" {
+		m.Topic, m.Aliased = c.aliases[*alias], true
+	}
+	if m.Topic == "" || alias != nil && (most == nil || *alias == 0 || *alias > *most) {
+		c.server.t.Errorf("the client sends an unknown or illegal topic alias: %s", m.Properties)
+	}
+}
+
 func (c *session) connect(body []byte) (connack []byte, accepted bool) {
 	s := c.server
 	s.counts.Connections++
 	var err error
+	var clean bool
 	if c.version = body[len("..MQTT")]; c.version == 5 {
 		p := packets.Connect{Properties: new(packets.Properties)}
 		err = p.Unpack(bytes.NewBuffer(body))
-		c.client = p.ClientID
+		c.client, clean = p.ClientID, p.CleanStart
 	} else {
 		var p packets3.ConnectPacket
 		err = p.Unpack(bytes.NewBuffer(body))
-		c.client = p.ClientIdentifier
+		c.client, clean = p.ClientIdentifier, p.CleanSession
 	}
 	if err != nil {
 		s.t.Errorf("malformed CONNECT: %v", err)
@@ -242,11 +293,16 @@ func (c *session) connect(body []byte) (connack []byte, accepted bool) {
 			other.takenOver, _ = true, other.conn.Close()
 		}
 	}
+	present := c.resume(clean)
 	if c.version < 5 {
-		return []byte{packets.CONNACK << 4, 2, 0, 0}, true
+		connack = []byte{packets.CONNACK << 4, 2, 0, 0}
+		if present {
+			connack[2] = 1
+		}
+		return connack, true
 	}
 	var out bytes.Buffer
-	_, err = (&packets.Connack{Properties: &s.config.Limits}).WriteTo(&out)
+	_, err = (&packets.Connack{SessionPresent: present, Properties: &s.config.Limits}).WriteTo(&out)
 	return out.Bytes(), err == nil
 }
 
@@ -259,6 +315,7 @@ func (c *session) publish(first byte, body []byte) (r response, open bool) {
 	if err := m.Unpack(bytes.NewBuffer(body)); err != nil {
 		s.t.Errorf("malformed PUBLISH: %v", err)
 	}
+	c.resolveAlias(&m)
 	c.inFlight++
 	s.counts.MostInFlight = max(s.counts.MostInFlight, c.inFlight)
 	var v Verdict
@@ -266,13 +323,17 @@ func (c *session) publish(first byte, body []byte) (r response, open bool) {
 		v = s.config.Judge(m)
 	}
 	kind, refused := packets.PUBACK, v.Code >= 0x80
+	if alias := m.Properties.TopicAlias; alias != nil && !refused {
+		c.aliases[*alias] = m.Topic
+	}
 	switch {
 	case v.Close:
 		return response{packet: c.disconnect(v.Code)}, false
 	case v.Ignore:
 		return r, true
 	case m.QoS == 2:
-		if kind = packets.PUBREC; !refused {
+		kind = packets.PUBREC
+		if _, repeat := c.unreleased[m.PacketID]; !refused && !repeat {
 			c.unreleased[m.PacketID] = m
 		}
 	case !refused:

@@ -139,7 +139,7 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 	c.in = bufio.NewReader(progressReader{c})
 	asked := login{version: v, clientID: d.clientID(c.index), user: d.o.User, password: *d.password.Load()}
 	if c.index == 0 {
-		asked.persistent, asked.statusTopic = d.fetcher.list.Load().wantsSession(), d.withEdge(d.o.StatusTopic)
+		asked.persistent, asked.statusTopic = d.wantsSession(), d.withEdge(d.o.StatusTopic)
 	}
 	var body []byte
 	_, err = c.stream.Write(asked.encode())
@@ -157,6 +157,8 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 	}
 	if err == nil && asked.persistent {
 		c.session = newSession(d, c, d.state.Load())
+	} else if err == nil && c.index == 0 {
+		d.state.Load().resume(false)
 	}
 	return err
 }

@@ -11,9 +11,10 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
-// sessionGrace is how long the session outlasts the last downlink. The driver may be about to pass it to its successor,
+// sessionGrace is how long a driver without downlinks keeps their session. It may be about to pass that to its successor,
 // or the reload may be rolled back.
 const sessionGrace = time.Minute
 
@@ -27,7 +28,7 @@ type downlink struct {
 // A downlinkList is the downlinks of a driver, whose filters do not overlap. It is replaced, never changed.
 type downlinkList struct {
 	all     []*downlink
-	emptied time.Time // when the last one was removed
+	emptied time.Time // when the last one was removed, or the driver was made
 }
 
 // matching returns the downlink that gets the messages of a topic, or nil.
@@ -41,8 +42,9 @@ func (l *downlinkList) matching(topic string) *downlink {
 }
 
 // wantsSession reports whether a new connection must continue the server's session. Otherwise it ends that.
-func (l *downlinkList) wantsSession() bool {
-	return len(l.all) > 0 || time.Since(l.emptied) < sessionGrace
+func (d *Driver) wantsSession() bool {
+	links := d.fetcher.list.Load()
+	return len(links.all) > 0 || time.Since(links.emptied) < sessionGrace && d.state.Load().isSubscribed()
 }
 
 // serverTopic returns the topic at the server under which a reply reaches a local topic.
@@ -60,6 +62,7 @@ type fetcher struct {
 	fetch.NoReplies // a reply is a message like any other
 	d               *Driver
 	list            atomic.Pointer[downlinkList]
+	waiting         map[wake.Signal]bool // one for each Fetch; guarded by Driver.mu
 }
 
 func (f *fetcher) Prepare(s fetch.Subscription) (fetch.Subscription, error) {
@@ -96,9 +99,12 @@ func (f *fetcher) Use(links []fetch.Downlink) {
 }
 
 func (f *fetcher) Fetch(ctx context.Context, l fetch.Downlink) {
-	l.Retry(ctx, fetch.Whole, nil, func(ctx context.Context) error {
+	reconnected := wake.NewSignal() // by the forwarders, whose pauses are their own
+	f.d.locked(func() { f.waiting[reconnected] = true })
+	defer f.d.locked(func() { delete(f.waiting, reconnected) })
+	l.Retry(ctx, fetch.Whole, func() <-chan struct{} { return reconnected }, func(ctx context.Context) error {
 		for {
-			err := f.follow(ctx, l)
+			err := f.follow(ctx, l, reconnected)
 			if !errors.Is(err, errRetired) {
 				return err
 			}
@@ -106,9 +112,19 @@ func (f *fetcher) Fetch(ctx context.Context, l fetch.Downlink) {
 	})
 }
 
+// notifyConnected ends the pauses of the downlinks.
+func (f *fetcher) notifyConnected() {
+	f.d.mu.Lock()
+	defer f.d.mu.Unlock()
+	for reconnected := range f.waiting {
+		reconnected.Notify()
+	}
+}
+
 // follow keeps a downlink online for as long as one connection lasts.
-func (f *fetcher) follow(ctx context.Context, l fetch.Downlink) error {
+func (f *fetcher) follow(ctx context.Context, l fetch.Downlink, reconnected wake.Signal) error {
 	c, err := f.d.connected(ctx)
+	reconnected.Clear()
 	if err != nil {
 		return err
 	}

@@ -106,8 +106,8 @@ func New(o Options) (*Driver, error) {
 		crowded: wake.NewSignal(),
 		flows:   map[forward.Source]*flow{}, failingCalls: map[string]failingCall{},
 	}
-	d.fetcher.d = d
-	d.fetcher.list.Store(new(downlinkList))
+	d.fetcher.d, d.fetcher.waiting = d, map[wake.Signal]bool{}
+	d.fetcher.list.Store(&downlinkList{emptied: time.Now()})
 	for _, s := range servers {
 		d.servers = append(d.servers, newServer(s, o.TLS))
 	}

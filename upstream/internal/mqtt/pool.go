@@ -86,10 +86,12 @@ func (d *Driver) open(ctx context.Context, first int) (*connection, error) {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { c.close(context.Cause(ctx)) })()
+	state.flushOrLog() // the loss of a session shows only once
 	if c.session != nil {
 		if err := c.session.begin(ctx); err != nil {
 			return nil, err
 		}
+		d.fetcher.notifyConnected()
 	}
 	if d.o.StatusTopic == "" {
 		return c, nil
@@ -204,7 +206,7 @@ func (d *Driver) grow(ctx context.Context) {
 	d.mu.Lock()
 	primary, index := d.conns[0], d.nextIndexLocked()
 	d.mu.Unlock()
-	if index <= 0 || primary.version != mqtt5 || d.fetcher.list.Load().wantsSession() {
+	if index <= 0 || primary.version != mqtt5 || d.wantsSession() {
 		return
 	}
 	// A server that takes the user's name as the client id closes the first connection, which must be empty then.

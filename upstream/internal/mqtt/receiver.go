@@ -49,7 +49,9 @@ func (s *session) receive(ctx context.Context) {
 		for batch := s.inbox.take(); len(batch) > 0; batch = s.inbox.take() {
 			r.handle(ctx, batch)
 		}
-		if s.inbox.isIncomplete() && len(s.d.fetcher.list.Load().all) > 0 && !s.c.unwanted.Swap(true) {
+		// A new connection brings what the inbox has dropped, or ends a session that has no downlinks.
+		inGrace := len(s.d.fetcher.list.Load().all) == 0 && s.d.wantsSession()
+		if s.inbox.isIncomplete() && !inGrace && !s.c.unwanted.Swap(true) {
 			s.d.retireAll()
 		}
 	}

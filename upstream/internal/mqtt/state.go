@@ -154,6 +154,16 @@ func (s *sessionState) resume(present bool) (intact map[string]bool) {
 	return intact
 }
 
+// isSubscribed reports whether the server is known to have a subscription.
+func (s *sessionState) isSubscribed() bool {
+	for _, row := range s.filters() {
+		if !row.Lost {
+			return true
+		}
+	}
+	return false
+}
+
 // filters returns a copy of the table.
 func (s *sessionState) filters() map[string]*filterRow {
 	s.mu.Lock()
