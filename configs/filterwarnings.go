@@ -57,6 +57,9 @@ func (c *Config) warnOfDownlinks() {
 		if advice := adviceOn(d.From, append([]typo{placeholderTypo}, mqttFilterTypos...)); advice != "" && up.Kind == KindMQTT {
 			c.mistake(key+".from", fmt.Sprintf("the filter %q is probably mistyped, and would match no message; %s", d.From, advice))
 		}
+		if fixed := d.From[:strings.IndexAny(d.From+"#", "+#")]; !strings.HasPrefix(fixed, d.RemovePrefix) && !strings.HasPrefix(d.RemovePrefix, fixed) {
+			c.mistake(key+".remove_prefix", fmt.Sprintf("has no effect, because no topic of the filter %q begins with it", d.From))
+		}
 		if gateway.IsEnrolled(up.URL) && isForeignGroup(d.Group) {
 			c.note(key+".group", key, "the core lets an edge that has joined use only groups that begin with "+ownGroups+"; rename the group, or leave the key out")
 		}

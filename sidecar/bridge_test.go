@@ -104,19 +104,19 @@ func TestRetainedCommandRunsOnce(t *testing.T) {
 		b.stop()
 		operator.retain(2, "new", "2")
 		operator.retain(0, "limit", "8")
+		operator.retain(1, "own", "y")
 		b.start()
 		time.Sleep(settleTime)
+		b.client("limit").want("limit 8")
+		b.client("own").want("own y")
 		b.wantNoReport()
 
 		b.stop()
 		b.options.ClientID = "has no session"
 		b.start().client("mode").want("mode full")
 		got := b.commands()
-		if c.version == "3.1.1" && !slices.Contains(got, "8") {
-			t.Errorf("a value that the server has not queued is missing in %q", got)
-		}
 		slices.Sort(got)
-		if want := []string{"1", "2", "7", "8", "eco", "full", "full", "not retained"}; !slices.Equal(got, want) {
+		if want := []string{"1", "2", "7", "8", "eco", "full", "full", "not retained", "y"}; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
@@ -200,15 +200,7 @@ func TestReloadsKeepTheSession(t *testing.T) {
 		b.change = func(s *setup) { s.Downlinks = nil }
 		b.boot()
 		local, operator := b.client("#"), c.client("")
-		reload := func(newSender bool, downlinks downlink.Settings) {
-			next := b.sidecar.Settings()
-			up := next.Upstreams["core"]
-			if newSender {
-				up.Sender = b.sender()
-			}
-			next.Upstreams, next.Downlinks = map[string]Upstream{"core": up}, downlinks
-			b.sidecar.Apply(next)
-		}
+		reload := b.reload
 		time.Sleep(settleTime)
 		reload(false, downlink.Settings{"d": b.sub})
 		b.awaitState(downlink.Online)
@@ -242,6 +234,51 @@ func TestReloadsKeepTheSession(t *testing.T) {
 		local.want("level needs a connection")
 		if b.problem("downlink-gap") == "" {
 			t.Error("the end of the session is not reported")
+		}
+	})
+}
+
+func TestSlowSubscriberGetsALongQueueWithItsQoSThroughARename(t *testing.T) {
+	withCloud(t, func(t *testing.T, c *cloud) {
+		b := c.newBridge(1, "cmd/#")
+		b.change = func(s *setup) { s.MQTT.MaxQueued = 16 << 10 }
+		slow, stalled, bodies := b.start().client("cmd/#"), b.client("cmd/#"), numbered("c", 100)
+		slow.delay.Store(int64(100 * time.Millisecond))
+		stalled.delay.Store(int64(time.Minute))
+		c.client("").publish(2, "cmd/a", bodies...)
+		time.Sleep(time.Second)
+		b.sub.To = "renamed"
+		b.reload(false, downlink.Settings{"e": b.sub})
+		stalled.delay.Store(0)
+		if unread := b.sidecar.unbridged(); len(unread) == 0 {
+			t.Error("the spool need not keep what the subscriber lacks")
+		}
+		time.Sleep(2 * time.Minute)
+		var got []string
+		for _, p := range slow.take() {
+			if p.QoS == 2 {
+				got = append(got, string(p.Payload))
+			}
+		}
+		if !slices.Equal(got, bodies) || len(stalled.take()) == len(bodies) {
+			t.Errorf("got %q, or the stalled subscriber has held up all messages", got)
+		}
+	})
+}
+
+func TestClonesReportThatTheyShareASession(t *testing.T) {
+	withCloud(t, func(t *testing.T, c *cloud) {
+		original, clone := c.newBridge(1, "cmd/#").start(), c.newBridge(2, "cmd/#")
+		clone.name = original.name
+		clone.boot()
+		time.Sleep(settleTime)
+		if got := original.problem("mqtt-session-shared"); !strings.Contains(got, "sluice-site1-core") {
+			t.Errorf("got the problem %q", got)
+		}
+		clone.stop()
+		time.Sleep(3 * time.Minute)
+		if got := original.problem("mqtt-session-shared"); got != "" {
+			t.Errorf("the problem stays: %s", got)
 		}
 	})
 }

@@ -166,7 +166,7 @@ func TestDenialsAreProblemsWhileForwardingContinues(t *testing.T) {
 		reason  string
 	}{
 		"reason code":       {"5", mqtttest.Verdict{Code: 0x87}, "not authorized"},
-		"closed connection": {"3.1.1", mqtttest.Verdict{Close: true}, "probably denies it"},
+		"closed connection": {"3.1.1", mqtttest.Verdict{Close: true}, "the server denies it"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -223,4 +223,22 @@ func TestPacketIDOfAnUnreleasedMessageCostsNoLaterOne(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRenamingABlockedDownlinkLosesNothing(t *testing.T) {
+	withCloud(t, func(t *testing.T, c *cloud) {
+		b := c.newBridge(1, "cmd/#")
+		b.change = func(s *setup) {
+			s.Streams.Policies = []streams.Policy{{Name: "commands", Topics: []string{"commands"}, MaxMessages: 1, RetainFor: []string{"absent"}}}
+		}
+		local, operator := b.start().client("#"), c.client("")
+		operator.publish(2, "cmd/a", "1")
+		local.want("cmd/a 1")
+		operator.publish(2, "cmd/a", "2", "3")
+		b.awaitState(downlink.Blocked)
+		b.sub.To = "roomy"
+		b.reload(false, downlink.Settings{"e": b.sub})
+		local.want("cmd/a 2", "cmd/a 3")
+		b.wantNoReport()
+	})
 }

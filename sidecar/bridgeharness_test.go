@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -121,6 +122,16 @@ func (b *bridge) awaitState(want downlink.State) {
 	}
 }
 
+func (b *bridge) reload(newSender bool, downlinks downlink.Settings) {
+	next := b.sidecar.Settings()
+	up := next.Upstreams["core"]
+	if newSender {
+		up.Sender = b.sender()
+	}
+	next.Upstreams, next.Downlinks = map[string]Upstream{"core": up}, downlinks
+	b.sidecar.Apply(next)
+}
+
 func (b *bridge) cutLink() { b.cloud.wan.Reset(b.ip, cloudIP) }
 
 func (b *bridge) client(filter string) *device {
@@ -158,7 +169,8 @@ func (b *bridge) wantNoReport() {
 // A device is a client of MQTT 5.
 type device struct {
 	*paho.Client
-	t *testing.T
+	t     *testing.T
+	delay atomic.Int64 // the time.Duration that each message takes
 
 	mu       sync.Mutex
 	received []*paho.Publish
@@ -169,6 +181,7 @@ func newDevice(t *testing.T, on sockets.Network, address, filter string) *device
 	conn := sure(on.Dial(t.Context(), address))
 	d := &device{t: t, Client: paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(conn), PacketTimeout: time.Minute})}
 	d.AddOnPublishReceived(func(r paho.PublishReceived) (bool, error) {
+		time.Sleep(time.Duration(d.delay.Load()))
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.received = append(d.received, r.Packet)
@@ -177,7 +190,7 @@ func newDevice(t *testing.T, on sockets.Network, address, filter string) *device
 	sure(d.Connect(context.Background(), &paho.Connect{CleanStart: true}))
 	t.Cleanup(func() { _ = d.Disconnect(&paho.Disconnect{}) })
 	if filter != "" {
-		sure(d.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1, NoLocal: true, RetainAsPublished: true}}}))
+		sure(d.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 2, NoLocal: true, RetainAsPublished: true}}}))
 	}
 	return d
 }

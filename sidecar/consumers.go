@@ -3,6 +3,7 @@ package sidecar
 import (
 	"cmp"
 	"path"
+	"slices"
 
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/spool"
@@ -12,7 +13,21 @@ import (
 func (s *Sidecar) unread() []spool.Unread {
 	downlinks := s.Settings().downlinks(s.edge.ID())
 	byGroups := s.engine.Unread(func(topic string) bool { return receives(downlinks, topic) })
-	return append(byGroups, s.commands.Awaited()...)
+	return slices.Concat(byGroups, s.commands.Awaited(), s.unbridged())
+}
+
+// unbridged returns what MQTT subscribers have yet to get from downlinks.
+func (s *Sidecar) unbridged() (all []spool.Unread) {
+	door := s.devices.bridging.Load()
+	if door == nil {
+		return nil
+	}
+	for topic, position := range door.BridgePositions() {
+		for queue, offset := range position {
+			all = append(all, spool.Unread{Topic: topic, Queue: int32(queue), From: offset, Rank: spool.RankImportant})
+		}
+	}
+	return all
 }
 
 // receives reports whether a downlink stores its messages in a local topic.

@@ -93,6 +93,7 @@ var reasons = []Problem{
 	{"producer-rejected", Warning, "Keeps rejecting a producer", askEdge},
 	{"downlink-offline", Warning, "Receives no commands: a downlink is offline", "Check that the topic exists, and that the edge may receive it."},
 	{"downlink-blocked", Warning, "Receives no commands: its disk or a local stream is full", "Free disk space, consume the commands on the edge, or raise the stream's limit with 'sluice edge apply FILE --edges ID'."},
+	{"mqtt-session-shared", Warning, "Another client may have its MQTT client id", askEdge},
 	{"mqtt-status-denied", Warning, "An MQTT server denies its status topic", askEdge},
 	{"unrouted-topic", Warning, "Has a topic that nothing forwards or consumes", "Add a route with 'sluice edge apply FILE --edges ID', or correct the producer's topic."},
 	{"timestamps-wrong", Warning, "Has given messages wrong times", "'sluice status --edge ID' has their range. Correct them at the destination, then run 'sluice status dismiss --edge ID'."},

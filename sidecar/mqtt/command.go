@@ -88,11 +88,11 @@ func (r *retained) restoreCommands(o *Options) {
 }
 
 // dropExpiredRepeatsLocked removes the expired commands that would be sent again: the first attempt may have gone to a device
-// that was switched off. They have QoS 1, so the client expects nothing more.
+// that was switched off. With QoS 1, the client expects nothing more.
 func (o *outbox) dropExpiredRepeatsLocked() {
 	for i := len(o.inFlight) - 1; i >= 0; i-- {
 		d := &o.inFlight[i]
-		if d.unsent && d.Command.expired() {
+		if d.unsent && d.qos == 1 && d.Command.expired() {
 			o.discardLocked(d)
 			o.inFlight = slices.Delete(o.inFlight, i, i+1)
 		}

@@ -63,8 +63,8 @@ type Options struct {
 
 // Settings are the options that can change while a Door runs.
 type Settings struct {
-	Routes  []Route // the first that matches counts; what none matches is refused
-	Bridges []Bridge
+	Routes  []Route  // the first that matches counts; what none matches is refused
+	Bridges []Bridge // one that is removed lasts until the Door stops
 }
 
 // Ingest decides who may do what, and stores; *ingest.Door is one.
@@ -116,7 +116,7 @@ type Door struct {
 	store            *mqttstate.Store
 	restored         mqttstate.Restored // until Run
 	feedFrom         []ingest.Position
-	bridges          bridgeFeeds
+	bridges          bridges
 
 	drops                                 drops
 	rejectedConnections, rejectedMessages atomic.Int64
@@ -131,6 +131,7 @@ func New(o Options) (*Door, error) {
 		connections: connections{open: map[*connection]struct{}{}}, storers: newPool(), senders: newPool(),
 		sessions: sessionTable{byID: map[string]*session{}}, tree: tree{nodes: map[edge]*node{}}, queued: queueBudget{limit: int64(o.MaxQueued)},
 		unstoredWills: willRetries{byClient: map[string]*willRetry{}}, groups: groups{byFilter: map[string]*group{}},
+		bridges: bridges{added: wake.NewSignal(), all: map[Bridge]bool{}, positions: map[string]ingest.Position{}},
 	}
 	d.poller.throttle, d.groups.door = d.throttlePoller, d
 	err := o.Settings.Check()
@@ -153,8 +154,7 @@ func New(o Options) (*Door, error) {
 		o.Commands.Fed(f.Topic, nil) // until it runs, by when the sessions are restored
 		d.saveFeed(f, d.feedFrom[i])
 	}
-	d.bridges.changed = wake.NewSignal()
-	d.planBridges(d.restored.Feeds)
+	d.addBridges(o.Bridges, d.restored.Feeds)
 	if d.listener, err = o.Sockets.Listen(o.Listen); err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func (s Settings) Check() error {
 // Apply puts checked settings into force, for open connections too.
 func (d *Door) Apply(s Settings) {
 	d.settings.Store(&s)
-	d.planBridges(nil)
+	d.addBridges(s.Bridges, nil)
 }
 
 // Figures say how the door is doing.

@@ -102,12 +102,16 @@ func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
 	for {
 		err := d.o.Topics.Follow(ctx, f.Topic, slices.Clone(at), func(batch []message.Message) error {
 			for i := range batch {
+				if d.bridges.carries(f.Topic, batch[i].Properties) && d.awaitSubscribers(ctx, &batch[i]) != nil {
+					break
+				}
 				at = at.Behind(&batch[i])
 				d.feed(f, &batch[i], at)
+				d.bridges.advance(f.Topic, at)
 			}
 			d.saveFeed(f, at)
 			d.trackFeed(f, at)
-			return nil
+			return ctx.Err()
 		})
 		if !wake.Sleep(ctx, 5*time.Second) {
 			return
@@ -125,23 +129,22 @@ func (d *Door) trackFeed(f Feed, at ingest.Position) {
 
 // feed publishes a stored message. next is the position after it.
 func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
-	settings := d.settings.Load()
 	mark, _ := message.Property(m.Properties, mqttprops.Door)
-	bridged := settings.isBridged(f.Topic, m.Properties)
+	bridged := d.bridges.carries(f.Topic, m.Properties)
 	if !bridged && (f.Publish == "" || string(mark) == d.store.Mark()) {
 		return
 	}
 	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
 	p := publication{Topic: f.Topic, Payload: body, QoS: 1}
 	p.takeStored(m.Properties)
-	if bridged { // its topic is its ordering key, which the sender has not set
-		p.User = slices.DeleteFunc(p.User, func(u userProperty) bool { return u.Key == message.PropertyShardingKey && u.Val == p.Name })
+	if bridged {
+		p.takeBridged(m.Properties)
 	}
 	if token := replyto.TokenOf(m.Properties); token != "" && p.Response == "" {
 		p.Response = replyPrefix + token
 	}
 	p.Command = newCommand(&d.o, tracking.StampOf(m.Properties), d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
-	if routes := settings.Routes; !bridged && (!validName(p.Name) || topicOf(routes, p.Name) != f.Topic) {
+	if routes := d.settings.Load().Routes; !bridged && (!validName(p.Name) || topicOf(routes, p.Name) != f.Topic) {
 		if p.Name = f.nameFor(m.Properties); !f.mayUse(routes, p.Name) {
 			p.Name = ""
 		}

@@ -47,6 +47,7 @@ type outbox struct {
 	waiting    []delivery
 	inFlight   []delivery
 	bytes      int64     // without the lent messages
+	stalledAt  int64     // bytes when a bridge gave up waiting for the client; else 0
 	fromGroups int       // deliveries that are of groups
 	swept      time.Time // when expired messages were last removed
 	lastID     uint16

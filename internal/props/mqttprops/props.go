@@ -17,6 +17,7 @@ const (
 	Topic       = "MQTT_TOPIC"
 	Client      = "MQTT_CLIENT"
 	Retain      = "MQTT_RETAIN"
+	QoS         = "MQTT_QOS" // only from a downlink
 	Will        = "MQTT_WILL"
 	Empty       = "MQTT_EMPTY"
 	ContentType = "MQTT_CONTENT_TYPE"

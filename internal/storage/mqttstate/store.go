@@ -93,12 +93,12 @@ func (st *Store) SetFeed(topic, position string) {
 	}
 }
 
-// KeepFeeds sets whether the positions of feeds are saved even while there is no session.
-func (st *Store) KeepFeeds(keep bool) {
+// KeepFeeds has the positions of feeds saved from now on, even while there is no session.
+func (st *Store) KeepFeeds() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.keepFeeds != keep {
-		st.keepFeeds = keep
+	if !st.keepFeeds {
+		st.keepFeeds = true
 		st.saver.Changed()
 	}
 }

@@ -2,12 +2,12 @@ package mqtt
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,7 +33,8 @@ var errMalformedPublish = errors.New("the server sends a malformed PUBLISH")
 type arrival struct {
 	topic      string
 	payload    []byte
-	properties []byte // with their length; nil under 3.1.1
+	properties *packets.Properties // never nil in a PUBLISH
+	bytes      int                 // of these three
 	digest     digest
 	id         uint16
 	qos        byte
@@ -49,11 +50,11 @@ type arrival struct {
 }
 
 // size returns about the bytes that it takes in memory.
-func (a *arrival) size() int { return 256 + len(a.topic) + len(a.payload) + len(a.properties) }
+func (a *arrival) size() int { return 512 + a.bytes }
 
 // readPublish reads the rest of a PUBLISH with that first byte. It discards the payload of an oversized message.
 func readPublish(in *bufio.Reader, v version, first byte, length, maxPayload int) (a arrival, err error) {
-	a = arrival{qos: first >> 1 & 3, retain: first&flagRetain != 0, duplicate: first&flagDuplicate != 0}
+	a = arrival{qos: first >> 1 & 3, retain: first&flagRetain != 0, duplicate: first&flagDuplicate != 0, properties: new(packets.Properties)}
 	packet := fieldReader{in: in, left: length}
 	a.topic = string(packet.bytes(int(packet.uint16())))
 	if a.qos > 0 {
@@ -65,7 +66,10 @@ func readPublish(in *bufio.Reader, v version, first byte, length, maxPayload int
 			packet.discard(n)
 			n, a.oversized = 0, true
 		}
-		a.properties = append(binary.AppendUvarint(nil, uint64(n)), packet.bytes(n)...)
+		// Malformed properties cost the message nothing but themselves.
+		if p, err := decodeProperties(packets.PUBLISH, append(binary.AppendUvarint(nil, uint64(n)), packet.bytes(n)...)); err == nil {
+			a.properties, a.bytes = &p, 8*n // a user property of 5 bytes takes 32
+		}
 	}
 	a.oversized = a.oversized || packet.left > maxPayload
 	if a.oversized {
@@ -75,7 +79,7 @@ func readPublish(in *bufio.Reader, v version, first byte, length, maxPayload int
 	if packet.err == nil && (a.qos > 2 || a.topic == "") {
 		return a, errMalformedPublish
 	}
-	a.digest = digestOf(a.topic, a.payload)
+	a.digest, a.bytes = digestOf(a.topic, a.payload), a.bytes+len(a.topic)+len(a.payload)
 	return a, packet.err
 }
 
@@ -134,13 +138,9 @@ func (r *fieldReader) varint() (n int) {
 }
 
 // message returns the arrival as the MQTT input would store it under a local name. replyTopic turns the server's
-// response topic into a local one. Malformed properties are left out.
+// response topic into a local one.
 func (a *arrival) message(name string, retain bool, replyTopic func(string) string) fetch.Message {
-	var p packets.Properties
-	if len(a.properties) > 1 && p.Unpack(bytes.NewBuffer(a.properties), packets.PUBLISH) != nil {
-		p = packets.Properties{}
-	}
-	props := map[string]string{}
+	p, props := a.properties, map[string]string{mqttprops.QoS: strconv.Itoa(int(a.qos))}
 	for _, u := range p.User {
 		if key := storedName(u.Key); props[key] != "" {
 			props[key] += "," + u.Value

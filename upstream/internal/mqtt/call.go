@@ -9,8 +9,11 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
-// callID is the packet id of subscriptions and of the status, which no forwarded message has.
-const callID = math.MaxUint16
+// The packet ids that no forwarded message has.
+const (
+	callID    = math.MaxUint16 // of subscriptions and of the status
+	ignoredID = callID - 1     // of a SUBSCRIBE that only prepares the next
+)
 
 // callBackoff spaces out a request at which the server keeps closing the connection, as 3.1.1 servers do to deny it.
 var callBackoff = wake.Backoff{Min: 10 * time.Second, Max: 10 * time.Minute}
@@ -50,7 +53,7 @@ func (d *Driver) attempt(c *connection, name string, response byte, request []by
 	failing.failures++
 	if failing.failures > 1 {
 		failing.retryAt = time.Now().Add(callBackoff.Base(failing.failures - 2))
-		failing.err = fmt.Errorf("the connection ends at %s, so the server probably denies it: %v", name, err) //nolint:errorlint // it is over
+		failing.err = fmt.Errorf("the connection ends at %s, so the server denies it, or another client has the same client id: %v", name, err) //nolint:errorlint // it is over
 	}
 	d.locked(func() { d.failingCalls[name] = failing })
 	return cmp.Or(failing.err, err)

@@ -89,7 +89,7 @@ func newConnection(s *server, index int, socket net.Conn, meter *link.Meter, tim
 		socket = encrypted.NetConn()
 	}
 	return &connection{
-		server: s, index: index, timeout: timeout, opened: time.Now(), meter: meter, socket: socket, maxID: callID - 1, aliases: aliasTable{},
+		server: s, index: index, timeout: timeout, opened: time.Now(), meter: meter, socket: socket, maxID: ignoredID - 1, aliases: aliasTable{},
 		room: wake.NewSignal(), buffered: wake.NewSignal(), closed: make(chan struct{}),
 	}
 }
@@ -107,6 +107,9 @@ func (c *connection) run() {
 	}
 	c.close(c.read(ctx))
 	closed()
+	if c.session != nil {
+		c.session.d.noteEnd(c)
+	}
 	others.Wait()
 }
 

@@ -91,9 +91,9 @@ func (f *fetcher) Use(links []fetch.Downlink) {
 		next.emptied = time.Now()
 	}
 	f.list.Store(next)
-	// A new connection brings the session, and the subscriptions as they are now.
-	sameFilters := slices.EqualFunc(before.all, next.all, func(a, b *downlink) bool { return a.filter == b.filter })
-	if len(links) > 0 && !sameFilters {
+	// A new connection brings the session and the subscriptions, and frees the messages that wait for a former downlink.
+	unchanged := slices.EqualFunc(before.all, next.all, func(a, b *downlink) bool { return a.Downlink == b.Downlink })
+	if len(links) > 0 && !unchanged {
 		f.d.retireAll()
 	}
 }

@@ -89,6 +89,7 @@ type Driver struct {
 	growAt    time.Time                   // no further connection is opened before
 	flows     map[forward.Source]*flow
 
+	takeovers    takeovers
 	failingCalls map[string]failingCall // by name
 	statusErr    error                  // why the server does not have the status
 }
@@ -167,6 +168,7 @@ func (d *Driver) Serve(ctx context.Context) error {
 	d.locked(func() { d.stopped = true })
 	if c := d.primary(); c.open() && c.session != nil {
 		c.session.finish()
+		c.session.settleEchoes()
 	}
 	d.closeAll(errStopped)
 	announcing.Wait()
@@ -240,6 +242,10 @@ func (d *Driver) problems(upstream string) (found health.List) {
 	c := d.primary()
 	if c == nil {
 		return nil
+	}
+	if d.isTakenOver() {
+		found.Addf(sessionShared, upstream, "upstream %s keeps closing the connection; if another client has the id %s, each gets only a part of the downlinks' messages",
+			upstream, d.clientID(0))
 	}
 	if err := d.statusFailure(); err != nil {
 		found.Addf(statusDenied, upstream, "upstream %s does not show this edge as online: %v", upstream, err)

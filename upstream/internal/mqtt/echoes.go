@@ -170,3 +170,15 @@ func (e *echoes) pending() bool {
 	defer e.mu.Unlock()
 	return e.lag > 0 && !e.stalled && time.Since(e.progress) < quietTime
 }
+
+// noneAwaited reports whether each message has come back, or is too old to do so.
+func (e *echoes) noneAwaited() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, each := range e.awaited {
+		if !each.last.Before(e.horizon) {
+			return false
+		}
+	}
+	return true
+}

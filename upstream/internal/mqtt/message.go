@@ -66,7 +66,7 @@ func (p *publication) appendTo(out []byte, qos byte, id uint16) []byte {
 // isMetadata reports whether a sidecar adds a property to the messages of its producers.
 func isMetadata(name string) bool {
 	switch name {
-	case message.PropertyUniqueKey, forward.PropertyEdge, mqttprops.Client, mqttprops.Will, mqttprops.EdgeNode:
+	case message.PropertyUniqueKey, forward.PropertyEdge, mqttprops.Client, mqttprops.QoS, mqttprops.Will, mqttprops.EdgeNode:
 		return true
 	}
 	return false

@@ -55,6 +55,7 @@ type limits struct {
 	retains    bool
 	keepAlive  time.Duration
 
+	identifiers    bool // of subscriptions
 	sessionPresent bool
 }
 
@@ -103,24 +104,37 @@ func (l *login) encode() []byte {
 }
 
 // The options of a subscription under MQTT 5.
-const noLocal, retainAsPublished, retainedIfNew = 1 << 2, 1 << 3, 1 << 4
+const noLocal, retainAsPublished, retainedIfNew, noRetained = 1 << 2, 1 << 3, 1 << 4, 2 << 4
 
-func encodeSubscribe(v version, filter string, qos byte) []byte {
-	if v == mqtt5 {
-		qos |= noLocal | retainAsPublished | retainedIfNew
+// replayID is the Subscription Identifier of the retained messages that a SUBSCRIBE asks for.
+const replayID = 1
+
+// encodeSubscribe asks for a filter and its retained messages, of which the server has not queued those with QoS 0. MQTT 5
+// does not mark them. So a first request gives them replayID, and a second takes it from new messages. A server without
+// identifiers is asked for them only if the subscription is new.
+func encodeSubscribe(l *limits, filter string) []byte {
+	options := l.maxQoS | noLocal | retainAsPublished
+	switch {
+	case l.version == mqtt311:
+		return encodeFilterRequest(packets.SUBSCRIBE, callID, nil, filter, l.maxQoS)
+	case !l.identifiers:
+		return encodeFilterRequest(packets.SUBSCRIBE, callID, noProperties, filter, options|retainedIfNew)
 	}
-	return encodeFilterRequest(packets.SUBSCRIBE, v, filter, qos)
+	first := encodeFilterRequest(packets.SUBSCRIBE, ignoredID, []byte{2, packets.PropSubscriptionIdentifier, replayID}, filter, options)
+	return append(first, encodeFilterRequest(packets.SUBSCRIBE, callID, noProperties, filter, options|noRetained)...)
 }
+
+var noProperties = []byte{0}
 
 func encodeUnsubscribe(v version, filter string) []byte {
-	return encodeFilterRequest(packets.UNSUBSCRIBE, v, filter)
+	if v == mqtt311 {
+		return encodeFilterRequest(packets.UNSUBSCRIBE, callID, nil, filter)
+	}
+	return encodeFilterRequest(packets.UNSUBSCRIBE, callID, noProperties, filter)
 }
 
-func encodeFilterRequest(kind byte, v version, filter string, options ...byte) []byte {
-	body := binary.BigEndian.AppendUint16(nil, callID)
-	if v == mqtt5 {
-		body = append(body, 0) // no properties
-	}
+func encodeFilterRequest(kind byte, id uint16, properties []byte, filter string, options ...byte) []byte {
+	body := append(binary.BigEndian.AppendUint16(nil, id), properties...)
 	body = append(append(binary.BigEndian.AppendUint16(body, uint16(len(filter))), filter...), options...)
 	return append(binary.AppendUvarint([]byte{kind<<4 | 2}, uint64(len(body))), body...)
 }
@@ -207,6 +221,7 @@ func decodeConnack(asked *login, body []byte, qos byte) (limits, error) {
 		l.aliasLimit = min(int(*p.TopicAliasMaximum), maxAliases)
 	}
 	l.retains = p.RetainAvailable == nil || *p.RetainAvailable != 0
+	l.identifiers = p.SubIDAvailable == nil || *p.SubIDAvailable != 0
 	if p.MaximumQOS != nil {
 		l.qos, l.maxQoS = min(qos, *p.MaximumQOS), min(l.maxQoS, *p.MaximumQOS)
 	}

@@ -87,6 +87,7 @@ func (c *connection) handle(kind byte, body []byte) error {
 	case kind == packets.DISCONNECT:
 		r := decodeReason(kind, body)
 		return r.withPause(&disconnectError{r})
+	case id == ignoredID && kind == packets.SUBACK:
 	case id == callID && (kind == packets.PUBACK || kind == packets.SUBACK || kind == packets.UNSUBACK):
 		c.answerCallLocked(kind, body[2:])
 	case len(body) >= 2 && (c.qos == 1 && kind == packets.PUBACK || c.qos == 2 && ofQoS2):

@@ -22,8 +22,9 @@ const (
 // downlink that waits holds up the others.
 type receiver struct {
 	*session
-	// replayed has the topics that have had a message since the last SUBSCRIBE. Only the first can be its response.
+	// replayed has the topics that have had a message soon after a SUBSCRIBE, if the server has no identifiers.
 	replayed map[string]bool
+	warned   bool // of a message that no downlink takes
 }
 
 // A share is what a batch has for one downlink.
@@ -76,7 +77,7 @@ func (r *receiver) handle(ctx context.Context, whole []arrival) {
 	}
 	p := r.plan(links, batch)
 	if !r.commit(ctx, p) {
-		r.reportUnstored(p, batch)
+		r.abandon(p, batch)
 		return
 	}
 	r.c.mu.Lock()
@@ -104,13 +105,14 @@ func (r *receiver) plan(links *downlinkList, batch []arrival) *plan {
 		}
 		l := links.matching(a.topic)
 		if l == nil {
-			r.d.o.Logger.Debug("dropping a message that no downlink has subscribed to", "topic", serverText(a.topic))
+			r.warnOfStray(a)
 			continue
 		}
 		to := r.shareOf(p, l)
 		earlier := r.state.receiptOf(a)
 		sentAgain := earlier != nil && (a.qos == 2 || a.duplicate)
-		if sentAgain && (a.qos == 2 || earlier.Downlink == "") {
+		// The log says nothing about a receipt from before the downlink was renamed.
+		if sentAgain && (earlier.Downlink == "" || a.qos == 2 && earlier.Downlink == l.name) {
 			continue
 		}
 		taken := &receipt{Digest: a.digest, QoS: a.qos}
@@ -125,6 +127,13 @@ func (r *receiver) plan(links *downlinkList, batch []arrival) *plan {
 		}
 	}
 	return p
+}
+
+func (r *receiver) warnOfStray(a *arrival) {
+	if !r.warned {
+		r.d.o.Logger.Warn("the session at the server has a subscription that no downlink has; dropping its messages", "topic", serverText(a.topic))
+	}
+	r.warned = true
 }
 
 func (r *receiver) shareOf(p *plan, l *downlink) *share {
@@ -155,7 +164,7 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 	is311, intact := r.c.version == mqtt311, r.intact[to.filter]
 	retain := a.retain
 	switch {
-	case r.isFirstSinceSubscribe(a) && a.retain && !intact && !is311, a.retain && is311: // a SUBSCRIBE has asked for it
+	case r.isReplay(a, intact):
 		// Above QoS 0, a session that has lasted has had the message, even if others have followed it.
 		if row.Last == a.digest || intact && a.qos > 0 && row.Last != 0 {
 			row.Retained = true
@@ -183,17 +192,18 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 	return a.message(to.prefixes.Apply(a.topic), retain, r.d.localTopic), true
 }
 
-// isFirstSinceSubscribe is for MQTT 5, where the retain flag does not tell a response to SUBSCRIBE from a new message.
-func (r *receiver) isFirstSinceSubscribe(a *arrival) bool {
-	if !a.afterSubscribe || r.c.version == mqtt311 {
-		clear(r.replayed)
-		return false
-	}
-	if r.replayed[a.topic] || len(r.replayed) >= maxTopics {
+// isReplay reports whether a message is a retained one that a SUBSCRIBE has asked for; see encodeSubscribe.
+func (r *receiver) isReplay(a *arrival, intact bool) bool {
+	switch id := a.properties.SubscriptionIdentifier; {
+	case r.c.version == mqtt311:
+		return a.retain
+	case r.c.identifiers:
+		return a.retain && id != nil && *id == replayID
+	case intact, !a.afterSubscribe, r.replayed[a.topic], len(r.replayed) >= maxTopics:
 		return false
 	}
 	r.replayed[a.topic] = true
-	return true
+	return a.retain
 }
 
 // commit makes a plan durable, in the order that a receipt describes. It returns false if ctx ends first.
@@ -238,10 +248,11 @@ func persist(ctx context.Context, l fetch.Downlink, f func(context.Context) erro
 	return succeeded
 }
 
-// reportUnstored reports the QoS 0 messages of an abandoned plan, which the server does not send again.
-func (r *receiver) reportUnstored(p *plan, batch []arrival) {
+// abandon drops the receipts of the messages that are not stored, and reports those that the server does not send again.
+func (r *receiver) abandon(p *plan, batch []arrival) {
 	for _, s := range p.shares {
 		stored, lost := s.LastStored(sourceSession).Offset, int64(0)
+		r.state.dropReceiptsAfter(s.name, stored)
 		for i := range batch {
 			if a := &batch[i]; a.qos == 0 && a.sequence > stored && p.links.matching(a.topic) == s.downlink {
 				lost++

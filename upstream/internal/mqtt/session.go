@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 
@@ -98,7 +99,7 @@ func (s *session) subscribe(ctx context.Context, l fetch.Downlink) error {
 	}
 	s.inbox.expectRetained()
 	s.setActive(filter, true)
-	if err := s.d.attempt(s.c, "the subscription to "+filter, packets.SUBACK, encodeSubscribe(s.c.version, filter, s.c.maxQoS)); err != nil {
+	if err := s.d.attempt(s.c, "the subscription to "+filter, packets.SUBACK, encodeSubscribe(&s.c.limits, filter)); err != nil {
 		s.setActive(filter, s.intact[filter])
 		return err
 	}
@@ -145,4 +146,12 @@ type deniedError struct {
 
 func (e *deniedError) Error() string {
 	return fmt.Sprintf("the server denies %s: %s", e.request, e.reason)
+}
+
+// settleEchoes records at a stop that no echo is due, so that the next start has none in doubt.
+func (s *session) settleEchoes() {
+	if s.c.open() && time.Since(s.c.opened) > quietTime && s.state.echoes.noneAwaited() {
+		s.state.forgetEchoed()
+		s.state.flushOrLog()
+	}
 }

@@ -14,7 +14,7 @@ type topicRow struct {
 	Offset   int64  `json:"offset,omitempty"`   // in the log, of the newest retained message that was published
 	Last     digest `json:"last,omitempty"`     // of the last message, in either direction, that may have been retained
 	Retained bool   `json:"retained,omitempty"` // the server is known to have a retained message
-	Echoed   bool   `json:"echoed,omitempty"`   // a message was published that the server sends back
+	Echoed   bool   `json:"echoed,omitempty"`   // the server may yet send back a message that was published
 	Used     int64  `json:"used"`               // rises with each change of any row
 }
 
@@ -76,6 +76,20 @@ func (s *sessionState) evictTopicsLocked() {
 	for key, row := range s.rows.Topics {
 		if row.Used <= uses[len(uses)/4] {
 			setRow(s.rows.Topics, s.unsaved.Topics, key, nil)
+		}
+	}
+}
+
+// forgetEchoed clears topicRow.Echoed in all rows. The next flush saves that.
+func (s *sessionState) forgetEchoed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, row := range s.rows.Topics {
+		if row.Echoed {
+			cleared := *row
+			cleared.Echoed = false
+			setRow(s.rows.Topics, s.unsaved.Topics, key, &cleared)
+			s.saver.Changed()
 		}
 	}
 }
