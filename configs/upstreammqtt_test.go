@@ -1,6 +1,9 @@
 package configs
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestValidateMQTTUpstream(t *testing.T) {
 	with := func(keys string) []string {
@@ -15,4 +18,29 @@ func TestValidateMQTTUpstream(t *testing.T) {
 		{"password alone", with("url: 'mqtt://a', password: p"), "needs a user"},
 		{"password alone with MQTT 5", with("url: 'mqtt://a', password: p, mqtt_version: 5"), ""},
 	})
+}
+
+func TestValidateMQTTDownlink(t *testing.T) {
+	with := func(upstream, downlinks string) []string {
+		return []string{"sidecar.upstreams.core={url: 'mqtt://a', " + upstream + "}", "sidecar.downlinks={d: {upstream: core, " + downlinks + "}}"}
+	}
+	validate(t, []validation{
+		{"a filter alone", with("", "from: 'cmd/{edge}/#'"), ""},
+		{"prefixes and a status", with("add_prefix: 'up/{edge}/', remove_prefix: a/, status_topic: 's/{edge}'", "from: 'cmd/#', remove_prefix: cmd/"), ""},
+		{"a wildcard within a level", with("", "from: 'cmd#'"), "stand alone"},
+		{"a shared subscription", with("", "from: '$share/g/cmd'"), "shared subscription"},
+		{"filters that overlap", with("", "from: 'cmd/+/a'}, e: {upstream: core, from: 'cmd/b/#'"), "might send twice"},
+		{"filters that do not", with("", "from: '#'}, e: {upstream: core, from: '$iothub/#'"), ""},
+		{"a name that is no topic", with("", "from: a}, TBW102: {upstream: core, from: b"), "TBW102"},
+		{"a time to live", with("", "from: a, ttl: 5m"), "Message Expiry Interval"},
+		{"a group", with("", "from: a, group: g"), "client_id"},
+		{"a wildcard in a prefix", with("add_prefix: a/+/", "from: a"), "wildcards"},
+		{"another placeholder", with("status_topic: 's/{host}'", "from: a"), "only placeholder"},
+		{"a prefix without MQTT", []string{"sidecar.downlinks={d: {upstream: core, from: a, add_prefix: b}}"}, "applies only"},
+	})
+	for downlink, advice := range map[string]string{"from: 'cmd/*'": "the wildcards are +", "from: 'cmd/#', remove_prefix: cdm/": "has no effect"} {
+		if notes := strings.Join(load(t, Loader{Set: with("", downlink)}).Notes(), "\n"); !strings.Contains(notes, advice) {
+			t.Errorf("%s: got the notes %q", downlink, notes)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -115,6 +116,14 @@ func (o *outbox) restore(d delivery) {
 		d.Command.sent()
 		o.inFlight, o.lastID = append(o.inFlight, d), d.id
 	}
+}
+
+// continueAfter keeps a restored session from using its packet ids again soon. libmosquitto keeps a second copy of
+// a retransmitted QoS 2 message, and would deliver that in place of the next message with the id.
+func (o *outbox) continueAfter(id uint16) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.lastID = cmp.Or(id, o.lastID)
 }
 
 func (o *outbox) chargeLocked(bytes int64) {

@@ -104,6 +104,7 @@ func (d *Door) restoreSessions(restored mqttstate.Restored) {
 			}
 			s.outbox.restore(m)
 		}
+		s.outbox.continueAfter(r.LastPacketID)
 		d.sessions.replace(nil, s)
 		sessions = append(sessions, s)
 	}

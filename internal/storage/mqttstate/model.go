@@ -94,4 +94,5 @@ type RestoredSession struct {
 	Subscriptions  []Subscription
 	Deliveries     []Delivery // oldest first
 	Receipts       map[uint16]Receipt
+	LastPacketID   uint16 // given to Sent; 0 if unknown
 }

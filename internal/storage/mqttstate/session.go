@@ -16,6 +16,7 @@ type Session struct {
 	will           Will
 	subscriptions  map[string]Subscription
 	deliveries     map[DeliveryID]Delivery
+	lastPacketID   uint16
 	receipts       map[uint16]Receipt
 }
 

@@ -52,6 +52,9 @@ func (t *state) applyToSession(s *Session, c *change) {
 	if m := c.referencedMessage(); m != nil {
 		m.refs++
 	}
+	if c.kind == kindSent {
+		s.lastPacketID = c.delivery.PacketID
+	}
 	switch c.kind {
 	case kindDelete:
 		t.remove(s)
@@ -136,6 +139,9 @@ func (t *state) snapshot(emit func(change)) {
 		for _, d := range s.deliveries {
 			emit(change{kind: kindEnqueue, session: id, delivery: d})
 		}
+		if s.lastPacketID != 0 { // no delivery has the id 0
+			emit(change{kind: kindSent, session: id, delivery: Delivery{PacketID: s.lastPacketID}})
+		}
 		for packetID, r := range s.receipts {
 			emit(change{kind: kindReceipt, session: id, packetID: packetID, receipt: r})
 		}
@@ -147,6 +153,7 @@ func (t *state) export() (sessions []RestoredSession) {
 	for _, clientID := range slices.Sorted(maps.Keys(t.clients)) {
 		s := t.clients[clientID]
 		r := RestoredSession{Session: s, ClientID: clientID, User: s.user, Peer: s.peer, Expiry: s.expiry, Left: s.left, Receipts: maps.Clone(s.receipts)}
+		r.LastPacketID = s.lastPacketID
 		if will := s.will; will.Message != nil {
 			r.Will = &will
 		}

@@ -162,7 +162,6 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 		row = r.state.topic(a.topic)
 	}
 	is311, intact := r.c.version == mqtt311, r.intact[to.filter]
-	retain := a.retain
 	switch {
 	case r.isReplay(a, intact):
 		// Above QoS 0, a session that has lasted has had the message, even if others have followed it.
@@ -173,7 +172,6 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 		}
 	case sentAgain:
 		to.repeats[fetch.Redelivered]++
-		retain = retain || is311 && row.Retained
 	case is311:
 		switch by := r.state.echoes.classify(a); {
 		case by == echoed:
@@ -181,10 +179,9 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 			return m, false
 		case by == inDoubt, by == uncounted && row.Echoed:
 			to.repeats[fetch.Echoed]++
-			return a.message(to.prefixes.Apply(a.topic), false, r.d.localTopic), true
 		}
-		retain = row.Retained // 3.1.1 clears the flag, and local subscribers must not keep getting the older message
 	}
+	retain := a.retain || is311 && row.Retained // 3.1.1 clears the flag, and local subscribers must not keep getting the older message
 	if a.retain || is311 {
 		row.Last, row.Retained = a.digest, retain && len(a.payload) > 0
 		p.topics[a.topic] = row
