@@ -52,9 +52,6 @@ func (k *checker) mqttDownlink(key string, d Downlink) {
 			k.failf(key+".from", "%q can match a topic that downlink %s reads too, which the server might send twice", d.From, otherName)
 		}
 	}
-	if d.To == "" {
-		k.ordinaryTopic(key+".to", name)
-	}
 	k.mqttTopicPart(key+".add_prefix", d.AddPrefix)
 	k.mqttTopicPart(key+".remove_prefix", d.RemovePrefix)
 	for _, unused := range [...][3]string{

@@ -31,7 +31,6 @@ func TestValidateMQTTDownlink(t *testing.T) {
 		{"a shared subscription", with("", "from: '$share/g/cmd'"), "shared subscription"},
 		{"filters that overlap", with("", "from: 'cmd/+/a'}, e: {upstream: core, from: 'cmd/b/#'"), "might send twice"},
 		{"filters that do not", with("", "from: '#'}, e: {upstream: core, from: '$iothub/#'"), ""},
-		{"a name that is no topic", with("", "from: a}, TBW102: {upstream: core, from: b"), "TBW102"},
 		{"a time to live", with("", "from: a, ttl: 5m"), "Message Expiry Interval"},
 		{"a group", with("", "from: a, group: g"), "client_id"},
 		{"a wildcard in a prefix", with("add_prefix: a/+/", "from: a"), "wildcards"},

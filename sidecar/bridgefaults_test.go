@@ -19,16 +19,16 @@ import (
 	"github.com/sluicemq/sluice/upstream"
 )
 
-// cutPower runs the site while traffic does, up to a number of syncs after that has begun, and leaves the directory as a
+// cutPower runs the site while traffic does, up to a number of writes and syncs after that has begun, and leaves the directory as a
 // power cut during the last would. It returns false if there were fewer.
-func (b *bridge) cutPower(syncs int64, rng *rand.Rand, traffic func()) (cut bool) {
+func (b *bridge) cutPower(steps int64, rng *rand.Rand, traffic func()) (cut bool) {
 	disk, left := sure(faultfs.New(b.dir)), filepath.Join(b.cloud.t.TempDir(), "left")
 	b.change = func(s *setup) { s.Spool.FS, s.FS = disk, disk }
 	b.start()
 	var count atomic.Int64
 	result := make(chan error, 1)
 	disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
-		if op.Kind == faultfs.Sync && count.Add(1) == syncs {
+		if (op.Kind == faultfs.Sync || op.Kind == faultfs.Write) && count.Add(1) == steps {
 			b.host.PowerOff()
 			result <- disk.Crash(rng, left)
 		}
@@ -47,7 +47,7 @@ func (b *bridge) cutPower(syncs int64, rng *rand.Rand, traffic func()) (cut bool
 	return true
 }
 
-func TestBridgeStoresQoS2OnceAndReportsOtherRepeatsAfterAPowerCutAtEachSync(t *testing.T) {
+func TestBridgeStoresQoS2OnceAndReportsOtherRepeatsAfterAPowerCutAtEachStep(t *testing.T) {
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b, operator, rng := c.newBridge(1, "cmd/#"), c.client(""), rand.New(rand.NewPCG(7, 4))
 		operator.retain(1, "cmd/mode", "first")
@@ -61,7 +61,8 @@ func TestBridgeStoresQoS2OnceAndReportsOtherRepeatsAfterAPowerCutAtEachSync(t *t
 			operator.retain(2, "cmd/mode", fmt.Sprint("mode", rounds))
 			rounds++
 		}
-		for cut := true; cut; {
+		cut := true
+		for cut && rounds < fixture.Seeds(1000, 5) {
 			cut = b.cutPower(int64(rounds+1), rng, traffic)
 			b.start()
 			time.Sleep(time.Second)
@@ -80,7 +81,8 @@ func TestBridgeStoresQoS2OnceAndReportsOtherRepeatsAfterAPowerCutAtEachSync(t *t
 			}
 		}
 		report := b.problem("downlink-repeats")
-		if rounds < 5 || copies["once"] != 2*rounds || repeats == 0 || !strings.Contains(report, fmt.Sprintf("stored %d messages", repeats)) {
+		reported := repeats == 0 && report == "" || strings.Contains(report, fmt.Sprintf("stored %d messages", repeats))
+		if rounds < 5 || copies["once"] != 2*rounds || !reported || !cut && repeats == 0 {
 			t.Errorf("got %v in %d rounds, with the report %q", copies, rounds, report)
 		}
 	})

@@ -13,9 +13,6 @@ import (
 const (
 	partStore     = "store"        // of a downlink
 	sourceSession = "mqtt session" // of its sequence numbers
-
-	overflowInterval = 5 * time.Second // between reports of dropped messages
-	finishTimeout    = time.Second     // for each step of an orderly close
 )
 
 // A receiver stores and acknowledges the packets of a session's inbox. MQTT wants them acknowledged in order, so one
@@ -49,17 +46,25 @@ func (s *session) receive(ctx context.Context) {
 	for s.inbox.filled.Wait(ctx) {
 		for batch := s.inbox.take(); len(batch) > 0; batch = s.inbox.take() {
 			r.handle(ctx, batch)
+			s.renewIfIncomplete()
 		}
-		// A new connection brings what the inbox has dropped, or ends a session that has no downlinks.
-		inGrace := len(s.d.fetcher.list.Load().all) == 0 && s.d.wantsSession()
-		if s.inbox.isIncomplete() && !inGrace && !s.c.unwanted.Swap(true) {
-			s.d.retireAll()
-		}
+		s.renewIfIncomplete()
 	}
 	for batch := s.inbox.take(); len(batch) > 0; batch = s.inbox.take() {
 		r.handle(ctx, batch)
 	}
 	s.reportDropped()
+}
+
+// renewIfIncomplete asks for a new connection, which brings what the inbox has dropped, or ends a session without downlinks.
+func (s *session) renewIfIncomplete() {
+	if !s.inbox.isIncomplete() || !s.c.open() {
+		return
+	}
+	inGrace := len(s.d.fetcher.list.Load().all) == 0 && s.d.wantsSession()
+	if !inGrace && !s.c.unwanted.Swap(true) {
+		s.d.retireAll()
+	}
 }
 
 // handle returns when a batch is acknowledged, or the connection is closed.
@@ -111,8 +116,11 @@ func (r *receiver) plan(links *downlinkList, batch []arrival) *plan {
 		to := r.shareOf(p, l)
 		earlier := r.state.receiptOf(a)
 		sentAgain := earlier != nil && (a.qos == 2 || a.duplicate)
-		// The log says nothing about a receipt from before the downlink was renamed.
-		if sentAgain && (earlier.Downlink == "" || a.qos == 2 && earlier.Downlink == l.name) {
+		if sentAgain && earlier.Downlink == "" {
+			continue
+		}
+		if sentAgain && a.qos == 2 && earlier.Downlink == l.name { // the log says nothing about a receipt under a former name
+			r.noteDelivered(p, a) // a crash may have come before that was saved
 			continue
 		}
 		taken := &receipt{Digest: a.digest, QoS: a.qos}
@@ -157,21 +165,19 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 		to.ReportGap(fetch.TooLarge, 1)
 		return m, false
 	}
-	row, changed := p.topics[a.topic]
-	if !changed {
-		row = r.state.topic(a.topic)
-	}
-	is311, intact := r.c.version == mqtt311, r.intact[to.filter]
+	row, is311, intact := r.topicOf(p, a), r.c.version == mqtt311, r.intact[to.filter]
 	switch {
+	case sentAgain:
+		to.repeats[fetch.Redelivered]++
 	case r.isReplay(a, intact):
-		// Above QoS 0, a session that has lasted has had the message, even if others have followed it.
-		if row.Last == a.digest || intact && a.qos > 0 && row.Last != 0 {
+		// Last may name a message that the server has not retained: any under 3.1.1, and else one that was lost on its way there.
+		// Above QoS 0, a session that has lasted has then had the retained one.
+		misleading := row.Last != 0 && (is311 || row.Offset != 0)
+		if row.Last == a.digest || misleading && intact && a.qos > 0 && a.afterSubscribe {
 			row.Retained = true
 			p.topics[a.topic] = row
 			return m, false
 		}
-	case sentAgain:
-		to.repeats[fetch.Redelivered]++
 	case is311:
 		switch by := r.state.echoes.classify(a); {
 		case by == echoed:
@@ -181,12 +187,28 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 			to.repeats[fetch.Echoed]++
 		}
 	}
-	retain := a.retain || is311 && row.Retained // 3.1.1 clears the flag, and local subscribers must not keep getting the older message
-	if a.retain || is311 {
-		row.Last, row.Retained = a.digest, retain && len(a.payload) > 0
-		p.topics[a.topic] = row
+	return a.message(to.prefixes.Apply(a.topic), r.noteDelivered(p, a), r.d.localTopic), true
+}
+
+// topicOf returns the row of a message's topic, after the earlier messages of its batch.
+func (r *receiver) topicOf(p *plan, a *arrival) topicRow {
+	if row, changed := p.topics[a.topic]; changed {
+		return row
 	}
-	return a.message(to.prefixes.Apply(a.topic), retain, r.d.localTopic), true
+	return r.state.topic(a.topic)
+}
+
+// noteDelivered records a message in the row of its topic, and returns whether it is to be retained locally. 3.1.1 clears
+// the flag of a new message, and local subscribers must not keep getting the older one.
+func (r *receiver) noteDelivered(p *plan, a *arrival) (retain bool) {
+	if !a.retain && r.c.version != mqtt311 {
+		return false
+	}
+	row := r.topicOf(p, a)
+	retain = a.retain || row.Retained
+	row.Last, row.Retained = a.digest, retain && len(a.payload) > 0
+	p.topics[a.topic] = row
+	return retain
 }
 
 // isReplay reports whether a message is a retained one that a SUBSCRIBE has asked for; see encodeSubscribe.
@@ -259,50 +281,5 @@ func (r *receiver) abandon(p *plan, batch []arrival) {
 			s.ReportGap(fetch.Overflow, lost)
 		}
 		s.Online(partStore, 0) // the next connection finds out whether it still waits
-	}
-}
-
-// admit passes a packet from the reader to the inbox. The QoS 0 messages that it drops are reported together, a little later.
-func (s *session) admit(ctx context.Context, a arrival) {
-	if s.inbox.push(ctx, a) || a.qos > 0 {
-		return
-	}
-	l := s.d.fetcher.list.Load().matching(a.topic)
-	if l == nil {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.dropped) == 0 {
-		time.AfterFunc(overflowInterval, s.reportDropped)
-	}
-	s.dropped[l]++
-}
-
-func (s *session) reportDropped() {
-	s.mu.Lock()
-	dropped := s.dropped
-	s.dropped = map[*downlink]int64{}
-	s.mu.Unlock()
-	for l, messages := range dropped {
-		l.ReportGap(fetch.Overflow, messages)
-	}
-}
-
-// finish precedes an orderly close. It waits a little for the echoes that are due, and until the server has the
-// acknowledgements of what is stored, so that it repeats nothing.
-func (s *session) finish() {
-	s.await(func() bool { return !s.state.echoes.pending() })
-	s.inbox.abandon() // later messages wait for the next connection
-	s.await(s.inbox.empty)
-	ctx, cancel := context.WithTimeout(context.Background(), finishTimeout)
-	defer cancel()
-	_ = s.c.ping(ctx)
-}
-
-// await returns when done does, or after finishTimeout.
-func (s *session) await(done func() bool) {
-	for deadline := time.Now().Add(finishTimeout); s.c.open() && !done() && time.Now().Before(deadline); {
-		time.Sleep(finishTimeout / 100)
 	}
 }

@@ -19,6 +19,11 @@ import (
 // connection begins by releasing all of them.
 const idsQoS2 = 32
 
+const (
+	overflowInterval = 5 * time.Second // between reports of dropped messages
+	finishTimeout    = time.Second     // for each step of an orderly close
+)
+
 // A session is a connection's use of the persistent session that downlinks need.
 type session struct {
 	d      *Driver
@@ -153,5 +158,50 @@ func (s *session) settleEchoes() {
 	if s.c.open() && time.Since(s.c.opened) > quietTime && s.state.echoes.noneAwaited() {
 		s.state.forgetEchoed()
 		s.state.flushOrLog()
+	}
+}
+
+// admit passes a packet from the reader to the inbox. The QoS 0 messages that it drops are reported together, a little later.
+func (s *session) admit(ctx context.Context, a arrival) {
+	if s.inbox.push(ctx, a) || a.qos > 0 {
+		return
+	}
+	l := s.d.fetcher.list.Load().matching(a.topic)
+	if l == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.dropped) == 0 {
+		time.AfterFunc(overflowInterval, s.reportDropped)
+	}
+	s.dropped[l]++
+}
+
+func (s *session) reportDropped() {
+	s.mu.Lock()
+	dropped := s.dropped
+	s.dropped = map[*downlink]int64{}
+	s.mu.Unlock()
+	for l, messages := range dropped {
+		l.ReportGap(fetch.Overflow, messages)
+	}
+}
+
+// finish precedes an orderly close. It waits a little for the echoes that are due, and until the server has the
+// acknowledgements of what is stored, so that it repeats nothing.
+func (s *session) finish() {
+	s.await(func() bool { return !s.state.echoes.pending() })
+	s.inbox.abandon() // later messages wait for the next connection
+	s.await(s.inbox.empty)
+	ctx, cancel := context.WithTimeout(context.Background(), finishTimeout)
+	defer cancel()
+	_ = s.c.ping(ctx)
+}
+
+// await returns when done does, or after finishTimeout.
+func (s *session) await(done func() bool) {
+	for deadline := time.Now().Add(finishTimeout); s.c.open() && !done() && time.Now().Before(deadline); {
+		time.Sleep(finishTimeout / 100)
 	}
 }
