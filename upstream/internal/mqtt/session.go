@@ -62,13 +62,13 @@ func (s *session) begin(ctx context.Context) error {
 		}
 	}
 	links := s.d.fetcher.list.Load().all
-	for filter := range s.state.filters() {
+	for _, l := range links {
+		_ = s.subscribe(ctx, l) // the downlink's own call reports a failure
+	}
+	for filter := range s.state.filters() { // afterwards, so that a changed filter misses nothing
 		if len(links) > 0 && !slices.ContainsFunc(links, func(l *downlink) bool { return l.filter == filter }) {
 			s.unsubscribe(filter)
 		}
-	}
-	for _, l := range links {
-		_ = s.subscribe(ctx, l) // the downlink's own call reports a failure
 	}
 	return s.c.failure()
 }
