@@ -26,10 +26,11 @@ const confirmWithin = time.Hour
 
 // devices are the doors for what was not written for a sidecar: MQTT, syslog and log files.
 type devices struct {
-	mqtt   *mqtt.Door
-	syslog *syslog.Door
-	open   []deviceDoor
-	health *health.Registry
+	mqtt     *mqtt.Door
+	mqttPort net.Listener
+	syslog   *syslog.Door
+	open     []deviceDoor
+	health   *health.Registry
 
 	bridging atomic.Pointer[mqtt.Door] // mqtt, for the spool's retention, which runs before that is opened
 }
@@ -56,6 +57,19 @@ func deviceInputs(o *Options) []deviceInput {
 	}
 }
 
+// bindMQTT precedes the other ports. A script that waits for one of those may then start MQTT clients, which give up at
+// a refused connection.
+func (d *devices) bindMQTT(o *Options) (err error) {
+	if o.MQTT.Listen == "" {
+		return nil
+	}
+	d.mqttPort, err = o.Sockets.Listen(o.MQTT.Listen)
+	if err != nil {
+		return fmt.Errorf("open the MQTT input: %w", err)
+	}
+	return nil
+}
+
 // openDevices leaves what it has opened to close, after an error too.
 func (s *Sidecar) openDevices(o Options, sp *spool.Spool) error {
 	s.devices.health = o.Health
@@ -78,7 +92,7 @@ func openMQTT(s *Sidecar, o *Options, sp *spool.Spool, in *ingest.Door) (_ devic
 	m := o.MQTT
 	m.Ingest, m.Topics, m.Sockets, m.Dir, m.Budget, m.Logger = in, s.ingest, o.Sockets, filepath.Join(o.Dir, "config"), o.Budget, o.Logger
 	m.FS, m.Suspended, m.Skipped, m.Absent, m.Log = cmp.Or(m.FS, o.FS), sp.Suspended, in.Skipped, in, s.mqttLog(sp)
-	m.Commands, m.Settings = s.commands, o.settings().mqtt(s.edge.ID())
+	m.Listener, m.Commands, m.Settings = s.devices.mqttPort, s.commands, o.settings().mqtt(s.edge.ID())
 	m.Expiry, m.Reply = s.expiry, in.Reply
 	m.Confirm = func(ctx context.Context, topic string, at ingest.Stored) bool {
 		return s.streams.Confirm(ctx, sp.Queue(topic, at.QueueID), at.QueueOffset, at.QueueOffset+1, time.Now().Add(confirmWithin))
@@ -118,6 +132,9 @@ func (d *devices) run(ctx context.Context) error {
 }
 
 func (d *devices) close() {
+	if d.mqttPort != nil && d.mqtt == nil {
+		_ = d.mqttPort.Close()
+	}
 	for _, door := range d.open {
 		door.Close()
 	}

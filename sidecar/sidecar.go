@@ -159,6 +159,9 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 			s.close()
 		}
 	}()
+	if err := s.devices.bindMQTT(&o); err != nil {
+		return nil, err
+	}
 	if err := s.listeners.open(&o); err != nil {
 		return nil, err
 	}

@@ -25,6 +25,7 @@ import (
 // Options configure a Door.
 type Options struct {
 	Listen         string        // host:port or unix:/path
+	Listener       net.Listener  // if not nil, it is bound to Listen already, and the Door that New returns owns it
 	TLS            *tls.Config   // nil: plain; else TLS only
 	MaxPacket      int           // bytes; default 1 MiB
 	MaxConnections int           // and as many sessions of absent clients; default 1024
@@ -155,7 +156,11 @@ func New(o Options) (*Door, error) {
 		d.saveFeed(f, d.feedFrom[i])
 	}
 	d.addBridges(o.Bridges, d.restored.Feeds)
-	if d.listener, err = o.Sockets.Listen(o.Listen); err != nil {
+	d.listener = o.Listener
+	if d.listener == nil {
+		d.listener, err = o.Sockets.Listen(o.Listen)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return d, nil
