@@ -16,14 +16,14 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 const (
-	flagRetain, flagDuplicate = 1, 8 // in the first byte of a PUBLISH
-	propertyTTL               = "SLUICE_TTL"
+	flagRetain, flagDuplicate = 1, 8     // in the first byte of a PUBLISH
 	maxProperties             = 32 << 10 // bytes; no stored message can have more
 )
 
@@ -154,7 +154,7 @@ func (a *arrival) message(name string, retain bool, replyTopic func(string) stri
 		props[mqttprops.Response] = replyTopic(p.ResponseTopic)
 	}
 	if p.MessageExpiry != nil { // the server has deducted the time for which the message has waited
-		props[propertyTTL] = fmt.Sprintf("%ds", max(*p.MessageExpiry, 1))
+		props[outcome.PropertyTTL] = fmt.Sprintf("%ds", max(*p.MessageExpiry, 1))
 	}
 	if retain {
 		props[mqttprops.Retain] = "true"
@@ -170,7 +170,7 @@ func (a *arrival) message(name string, retain bool, replyTopic func(string) stri
 // meaning, and other reserved names get a prefix.
 func storedName(name string) string {
 	switch name {
-	case message.PropertyUniqueKey, message.PropertyKeys, message.PropertyTags, forward.PropertyEdge, origin.Property, identity.PropertyVia, propertyTTL:
+	case message.PropertyUniqueKey, message.PropertyKeys, message.PropertyTags, forward.PropertyEdge, origin.Property, identity.PropertyVia, outcome.PropertyTTL:
 		return name
 	}
 	if message.IsSystemProperty(name) || name == message.PropertyInnerNum || strings.HasPrefix(name, "SLUICE_") || strings.HasPrefix(name, mqttprops.Prefix) {

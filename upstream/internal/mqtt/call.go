@@ -46,7 +46,7 @@ func (d *Driver) attempt(c *connection, name string, response byte, request []by
 	if err == nil {
 		d.locked(func() { delete(d.failingCalls, name) })
 		if r := decodeResult(c.version, response, body); r.code >= codeFailure {
-			return &deniedError{name, r}
+			return fmt.Errorf("the server denies %s: %s", name, r)
 		}
 		return nil
 	}

@@ -134,8 +134,9 @@ func (o *Options) check() error {
 		return errors.New("the client id, user and name must be UTF-8 without control characters")
 	case max(len(o.ClientID), len(o.User), len(o.Password)) > mqttprops.MaxString:
 		return errors.New("the client id, user and password have at most 65535 bytes each")
-	case o.StatusTopic != "" && mqttprops.CheckTopic(o.StatusTopic) != nil:
-		return fmt.Errorf("the status topic: %w", mqttprops.CheckTopic(o.StatusTopic))
+	}
+	if err := mqttprops.CheckTopic(o.StatusTopic); o.StatusTopic != "" && err != nil {
+		return fmt.Errorf("the status topic: %w", err)
 	}
 	return mqttprops.Prefixes{Remove: o.RemovePrefix, Add: o.AddPrefix}.Check()
 }

@@ -2,7 +2,6 @@ package mqtt
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -141,16 +140,6 @@ func (s *session) willEcho(topic string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.active, func(filter string) bool { return mqttprops.Matches(filter, topic) })
-}
-
-// A deniedError is the server's refusal of a request that is not a forwarded message.
-type deniedError struct {
-	request string
-	reason
-}
-
-func (e *deniedError) Error() string {
-	return fmt.Sprintf("the server denies %s: %s", e.request, e.reason)
 }
 
 // settleEchoes records at a stop that no echo is due, so that the next start has none in doubt.
