@@ -3,6 +3,7 @@ package forward
 import (
 	"runtime"
 	"testing"
+	"weak"
 )
 
 func TestCollectedStateIsRebuiltWithAllItsValues(t *testing.T) {
@@ -30,5 +31,25 @@ func TestCollectedStateIsRebuiltWithAllItsValues(t *testing.T) {
 		if l.lookup(held.Source) != held {
 			t.Error("a state in use was replaced")
 		}
+	}
+}
+
+// Only the collector tells this test that the first state has gone, which to the race detector orders nothing.
+func TestLockOfARebuiltStateFollowsThatOfTheCollectedOne(t *testing.T) {
+	l, source := memoryLedger(nil), Source{Topic: "t"}
+	guarded := 0 // like what a driver keeps for the source
+	first := l.State(source, 0)
+	collected := weak.Make(first)
+	go func(s *State) {
+		s.lock()
+		defer s.unlock()
+		guarded++
+	}(first)
+	for collected.Value() != nil {
+		runtime.GC()
+	}
+	l.WithState(source, func(*State) { guarded++ })
+	if guarded != 2 {
+		t.Errorf("%d of 2 changes under the lock have remained", guarded)
 	}
 }

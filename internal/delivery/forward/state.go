@@ -47,17 +47,20 @@ func (s *State) lock() { s.mu.Lock() }
 func (s *State) tryLock() bool { return s.mu.TryLock() }
 
 // unlock packs the state if it has changed, and leaves new positions for Ledger.SavePositions.
+//
+// It always takes the table's lock. Drivers keep values of their own under the state's lock, and the next holder may lock
+// another State, rebuilt after this one has been collected. Only the table's lock orders the two.
 func (s *State) unlock() {
 	table := s.ledger.table
 	if s.positions() != s.kept {
 		table.stageNote(s, false)
 	}
-	if s.stateValues != s.packed {
-		s.packed = s.stateValues
-		table.mu.Lock()
-		s.record.current = pack(s.stateValues)
-		table.mu.Unlock()
+	changed := s.stateValues != s.packed
+	table.mu.Lock()
+	if changed {
+		s.packed, s.record.current = s.stateValues, pack(s.stateValues)
 	}
+	table.mu.Unlock()
 	s.mu.Unlock()
 }
 
