@@ -1,5 +1,5 @@
 // Command cireport summarizes a run of .ci/run: each stage's time and number of tests, the slowest tests and, last, the
-// output of whatever failed.
+// output of whatever failed, with a digest.
 //
 //	cireport DIR
 //
@@ -88,6 +88,9 @@ func report(stages []stage) string {
 	for _, s := range stages {
 		if s.status != 0 {
 			fmt.Fprintf(&b, "\n== %s failed with status %d\n%s", s.name, s.status, s.failure)
+			if causes := digest(s.failure); causes != "" {
+				fmt.Fprintf(&b, "\n== %s in short\n%s", s.name, causes)
+			}
 		}
 	}
 	return b.String()

@@ -50,7 +50,11 @@ slowest tests
 c.go:1: syntax error
 got 1, want 2
 panic: test timed out
-make: *** Error 1`
+make: *** Error 1
+== race in short
+c.go:1: syntax error
+panic: test timed out
+`
 	if got := report(stages); got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
@@ -65,6 +69,9 @@ func FuzzLogKeepsItsLastPlainLine(f *testing.F) {
 		got, err := readLog(strings.NewReader(text + "\n" + last))
 		if err != nil || !strings.HasSuffix(got.failure, last) {
 			t.Errorf("got %q, %v", got.failure, err)
+		}
+		if short := digest(got.failure); len(short) > digestLines*(digestWidth+1) {
+			t.Errorf("the digest has %d bytes", len(short))
 		}
 	})
 }
