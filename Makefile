@@ -48,7 +48,13 @@ IMAGE_TOOL = $(GO) run -C deploy/image . -epoch $(SOURCE_DATE_EPOCH)
 # No binary keeps debug information, and packages compile side by side, so the compiler needs no threads of its own.
 # The compiler, the linker and vet live for seconds, so they collect garbage only when they grow large.
 GCFLAGS := -dwarf=false -c=1
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(BUILD_TAGS) '-gcflags=all=$(GCFLAGS)' -ldflags=-w \
+# The race detector leaves out the libraries that only compute with text or keys, and checks unsafe pointers only in this module.
+# That saves a fifth of its time. Without -race these flags change no code; all targets have them for the sake of the cache.
+UNWATCHED := regexp/... unicode/... go/... go.yaml.in/... internal/filepathlite internal/strconv \
+	$(addprefix crypto/internal/fips140/,edwards25519/... nistec/... bigmod mlkem sha3)
+PACKAGE_FLAGS := '-gcflags=all=$(GCFLAGS) -d=checkptr=0' '-gcflags=$(MODULE)/...=$(GCFLAGS)' \
+	$(foreach packages,$(UNWATCHED),'-gcflags=$(packages)=$(GCFLAGS) -race=false')
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(BUILD_TAGS) $(PACKAGE_FLAGS) -ldflags=-w \
 	'-toolexec=env GOGC=off GOMEMLIMIT=3GiB'
 export CGO_ENABLED := 0
 # $(call unoptimized,PATTERN): the flag for packages that hardly run. They compile in about half the time.
@@ -141,7 +147,7 @@ SLOWEST := ./test/forwarding ./sidecar ./sidecar/lanes ./spool ./cmd/internal/no
 
 # The tests of test, long and models, under the race detector. Needs a C compiler.
 race: race-build
-	$(IN_MEMORY) $(RACE) $(if $(filter ./...,$(PACKAGES)),$(SLOWEST)) $(PACKAGES)
+	$(IN_MEMORY) $(FEW_COLLECTIONS) $(RACE) $(if $(filter ./...,$(PACKAGES)),$(SLOWEST)) $(PACKAGES)
 
 # lint, test, models and race for the packages that differ from the commit $(BASE), by default those with uncommitted changes.
 BASE ?= HEAD

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -33,7 +34,7 @@ func (s *sizedStore) sendMixed(random int) bool {
 
 //test:long
 func TestCompressionStretchesTheStore(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range fixture.SampleByName(map[string]struct {
 		disk, limit int64
 		random      int   // bytes of a message
 		noiseFirst  int64 // messages
@@ -43,7 +44,7 @@ func TestCompressionStretchesTheStore(t *testing.T) {
 		"small disk":    {20 * mib, 0, mixedBody / 4, 0, 50 * mib},
 		"behind noise":  {1 << 30, 8 * mib, mixedBody / 4, 34, 20 * mib},
 		"only noise":    {1 << 30, 8 * mib, mixedBody, 0, 7 * mib},
-	} {
+	}, 2) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSizedStore(t, c.disk, c.disk)

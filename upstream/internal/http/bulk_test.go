@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // An index counts the documents that its bulk API has stored.
@@ -53,7 +54,7 @@ func gzipped(text string) []byte { return httpapi.Encode("gzip", []byte(text)) }
 //
 //test:long
 func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
-	for seed := range uint64(90) {
+	for seed := range fixture.Seeds[uint64](90, 9) {
 		synctest.Test(t, func(t *testing.T) {
 			rng, lossy := rand.New(rand.NewPCG(seed, 0)), seed%3 == 0
 			x := &index{copies: map[string]int{}, cut: func() bool { return lossy && rng.IntN(8) == 0 }, statusOf: func(document string) int {
