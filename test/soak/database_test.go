@@ -8,11 +8,13 @@ import (
 	"io"
 	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/test/harness/netns"
 	"github.com/sluicemq/sluice/test/harness/postgres"
 	"github.com/sluicemq/sluice/test/soak/ledger"
@@ -74,11 +76,17 @@ func (d *database) readAtCore() map[ledger.ID]int {
 	return maps.Clone(d.atCore)
 }
 
-// rows counts the rows of each message.
-func (d *database) rows() (map[ledger.ID]int, error) {
+// query waits until the server runs.
+func (d *database) query(statement string) ([]string, error) {
 	d.running.Lock()
 	defer d.running.Unlock()
-	firstWords, err := d.server.TrySQL(`SELECT split_part(coalesce(body::text, convert_from(raw_body, 'UTF8')), ' ', 1) FROM readings`)
+	return d.server.TrySQL(statement)
+}
+
+// rows counts the rows of each reading.
+func (d *database) rows() (map[ledger.ID]int, error) {
+	firstWords, err := d.query(`SELECT split_part(coalesce(body::text, convert_from(raw_body, 'UTF8')), ' ', 1)
+		FROM readings WHERE topic = '` + readings + `'`)
 	counts := map[ledger.ID]int{}
 	for _, word := range firstWords {
 		id, parseErr := strconv.Atoi(strings.TrimSpace(word))
@@ -86,6 +94,27 @@ func (d *database) rows() (map[ledger.ID]int, error) {
 		counts[ledger.ID(id)]++
 	}
 	return counts, err
+}
+
+// gapsInDatabase checks that the other rows are gap records for deleted commands, and that each edge with a gap has one.
+// An edge that lists none may have one too, from a disk that it has lost.
+func (s *soak) gapsInDatabase(time.Time) error {
+	rows, err := s.database.query(`SELECT DISTINCT origin, topic, body->>'topic', body->>'cause' FROM readings WHERE topic <> '` + readings + `'`)
+	if err != nil {
+		return err
+	}
+	for _, at := range s.edges {
+		record := strings.Join([]string{at.name, streams.GapTopic, commands, deletedCause}, "|")
+		if i := slices.Index(rows, record); i >= 0 {
+			rows = slices.Delete(rows, i, i+1)
+		} else if len(at.gapsSeen) > 0 {
+			return fmt.Errorf("the database lacks the gap record of %s among %q", at.name, rows)
+		}
+	}
+	if len(rows) > 0 {
+		return fmt.Errorf("the database has rows that no fault justifies: %q", rows)
+	}
+	return nil
 }
 
 // inDatabase checks that the database has all that the core's consumer has read so far, and nothing more than the core.

@@ -20,6 +20,9 @@ const (
 	gapCode    = "downlink-gap"    // at the edge, and in the list of edges
 )
 
+// deletedCause is the cause in their gap record.
+const deletedCause = "source-deleted"
+
 // acceptGaps excuses the commands that the edge has missed in this round, if both ends report them.
 func (at *site) acceptGaps() error {
 	recorded, err := at.hasGapRecord()
@@ -53,7 +56,7 @@ type gapRecord struct {
 func (at *site) hasGapRecord() (found bool, err error) {
 	report, err := query[struct{ Gaps []gapRecord }](at, "gaps")
 	for _, gap := range report.Gaps {
-		if gap.Topic != commands || gap.Cause != "source-deleted" {
+		if gap.Topic != commands || gap.Cause != deletedCause {
 			at.fatalf("false alarm: %s has the gap record %+v", at.name, gap)
 		}
 		version := gap.Until.UnixMilli() // by the edge's clock, so it cannot tell the round

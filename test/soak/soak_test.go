@@ -46,6 +46,7 @@ var checks = []struct {
 	{"new messages in both directions", (*soak).flowing},
 	{"every message, or a report of the gap at both ends", (*soak).delivered},
 	{"the core's readings in the database", (*soak).inDatabase},
+	{"the edges' gap records in the database", (*soak).gapsInDatabase},
 	{"a status without problems", (*soak).healthy},
 	{"true states of commands", (*soak).statesTrue},
 	{"resources within their limits", (*soak).bounded},
