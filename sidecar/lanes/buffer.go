@@ -140,13 +140,15 @@ func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *tim
 			return err
 		}
 	}
-	if s.o.InBroker != "" {
-		b.room = stampRelayed(b.room, m, s.o.InBroker)
-	}
 	if s.o.CopyAt != nil {
 		m.CopyID = s.o.CopyAt(m.PhysicalOffset)
 	}
-	b.room = duetime.Pin(b.room, m, s.o.DelayLevels, s.opened)
+	if s.o.InBroker == "" {
+		b.room = duetime.Pin(b.room, m, s.o.DelayLevels, s.opened)
+	} else {
+		b.room = stampRelayed(b.room, m, s.o.InBroker)
+		b.room = duetime.Finish(b.room, m, s.o.DelayLevels)
+	}
 	b.bytes += len(m.Body) + len(m.Properties)
 	return nil
 }

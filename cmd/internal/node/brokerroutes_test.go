@@ -20,6 +20,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -147,6 +148,26 @@ func TestReloadGivesABrokerItsFirstRoute(t *testing.T) {
 		core.send("demo", "after the route")
 		core.expectProblems()
 		core.expectAtKafka("before", "later")
+	})
+}
+
+func TestBrokersRouteDoesNotDelayAMessageAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		core := newRoutingCore(t)
+		core.start(kafkaRoute(core.kafka)).send("demo", "at once")
+		producer, err := connect(t, client.Options{Network: core.network}).NewProducer(client.ProducerOptions{Group: "test"})
+		must(t, err)
+		inAMinute := fmt.Sprint(time.Now().Add(time.Minute).UnixMilli())
+		for name, value := range map[string]string{"DELAY": "5", "TIMER_DELAY_MS": "60000", "TIMER_DELAY_SEC": "60", "TIMER_DELIVER_MS": inAMinute} {
+			m := client.NewMessage("demo", []byte(name))
+			m.Properties = message.AppendProperty(m.Properties, name, value)
+			_, err := producer.Send(t.Context(), m)
+			must(t, err)
+		}
+		time.Sleep(55 * time.Second)
+		core.expectAtKafka("at once")
+		time.Sleep(15 * time.Second)
+		core.expectAtKafka("DELAY", "TIMER_DELAY_MS", "TIMER_DELAY_SEC", "TIMER_DELIVER_MS", "at once")
 	})
 }
 

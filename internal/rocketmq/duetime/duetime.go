@@ -149,6 +149,18 @@ func Pin(buf []byte, m *message.Message, levels message.DelayLevels, opened time
 	return append(buf, properties...)
 }
 
+// Finish is Pin for a message that a broker's timer has already held. Its properties still name the delay, which must not begin again.
+func Finish(buf []byte, m *message.Message, levels message.DelayLevels) []byte {
+	d, ok := read(m, levels, time.Time{})
+	if !ok {
+		return buf
+	}
+	d.due = earlier(d.due, time.Now())
+	properties, _ := d.rewrite(&buf, m)
+	m.Properties = slices.Clip(properties)
+	return append(buf, properties...)
+}
+
 // ForBroker is Pin for a message that is about to be sent: what remains of a relative delay becomes
 // TIMER_DELAY_MS. Of is wrong for the result, so call it first. TIMER_DELIVER_MS stays for consumers,
 // and for brokers that know no TIMER_DELAY_MS; the others prefer the latter.

@@ -64,6 +64,20 @@ func TestUnmarkedDelaysCountFromTheStoreTime(t *testing.T) {
 	})
 }
 
+func TestFinishedDelayIsDueWhateverTheClockHasSaid(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, ahead := range []time.Duration{0, 8 * time.Hour} {
+			for _, properties := range []string{"DELAY=5", "TIMER_DELAY_SEC=9 TIMER_OUT_MS=1", remaining(time.Minute), at(ahead + time.Minute)} {
+				m := stored(time.Now().Add(ahead), properties)
+				Finish(nil, &m, nil)
+				if due, _ := Of(&m); due.After(time.Now()) {
+					t.Errorf("%q, stored %v ahead, waits until %v", properties, ahead, due)
+				}
+			}
+		}
+	})
+}
+
 func TestMarkedDelayIgnoresClockSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, step := range []time.Duration{0, time.Hour, -time.Hour, 29 * 365 * 24 * time.Hour, -29 * 365 * 24 * time.Hour} {
