@@ -49,7 +49,7 @@ IMAGE_TOOL = $(GO) run -C deploy/image . -epoch $(SOURCE_DATE_EPOCH)
 # The compiler, the linker and vet live for seconds, so they collect garbage only when they grow large.
 GCFLAGS := -dwarf=false -c=1
 # The race detector leaves out the libraries that only compute with text or keys, and checks unsafe pointers only in this module.
-# That saves a fifth of its time. Without -race these flags change no code; all targets have them for the sake of the cache.
+# That saves time. Without -race these flags change no code; all targets have them for the sake of the cache.
 UNWATCHED := regexp/... unicode/... go/... go.yaml.in/... internal/filepathlite internal/strconv \
 	$(addprefix crypto/internal/fips140/,edwards25519/... nistec/... bigmod mlkem sha3)
 PACKAGE_FLAGS := '-gcflags=all=$(GCFLAGS) -d=checkptr=0' '-gcflags=$(MODULE)/...=$(GCFLAGS)' \
