@@ -149,6 +149,10 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	}
 	b.edges = fleet.Open(fleet.Options{
 		FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Access: b.access.Fleet(), Missed: b.missed.ByGroup,
+		HasTopic: func(name string) bool {
+			_, found := b.topics.Get(name)
+			return found
+		},
 		Peers: b.routes.OtherMasters, Logger: o.Logger,
 	})
 	b.commands = &commands.Service{

@@ -23,30 +23,49 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 			losses = append(losses, e.String())
 		}
 	}
-	now, topics := s.Settings(), map[string]bool{}
+	now, subjects := s.Settings(), map[string]bool{}
 	for _, l := range s.lanes.Status().Lanes {
-		if forward.Implicit(l.Topic) || next.fetches(l.Upstream, l.Topic, s.edge.ID()) {
+		subjects[l.Topic] = true
+	}
+	// A pattern stands for the topics that have had no message yet.
+	for _, r := range slices.Concat(now.Lanes, next.Lanes) {
+		for _, pattern := range r.Topics {
+			subjects[pattern] = true
+		}
+	}
+	var topics []string
+	for _, topic := range slices.Sorted(maps.Keys(subjects)) {
+		if forward.Implicit(topic) {
 			continue
 		}
-		topics[l.Topic] = true
-		was, _ := now.LaneRule(l.Upstream, l.Topic)
-		replaces := func(r LaneRule) bool {
-			return r.Matches(l.Topic) && now.nameAt(r.Upstream, l.Topic) == "" && (r.Filter == "" || r.Filter == was.Filter)
-		}
-		if is, stays := next.LaneRule(l.Upstream, l.Topic); is.Filter != was.Filter && is.Filter != "" {
-			losses = append(losses, fmt.Sprintf("a new filter keeps messages of %s from upstream %s", l.Topic, l.Upstream))
-		} else if !stays && !slices.ContainsFunc(next.Lanes, replaces) {
-			losses = append(losses, fmt.Sprintf("no route forwards %s to upstream %s, or all of it to another in its place", l.Topic, l.Upstream))
-		}
-	}
-	for _, r := range next.Lanes {
-		for _, pattern := range r.Topics {
-			if !strings.Contains(pattern, "*") {
-				topics[pattern] = true
+		for _, upstream := range slices.Sorted(maps.Keys(now.Upstreams)) {
+			loss := now.routeLoss(next, upstream, topic)
+			if loss != "" && !next.fetches(upstream, topic, s.edge.ID()) {
+				losses = append(losses, loss)
 			}
 		}
+		if !strings.ContainsAny(topic, "*?[") {
+			topics = append(topics, topic)
+		}
 	}
-	return losses, s.checkRights(ctx, next, slices.Sorted(maps.Keys(topics)))
+	return losses, s.checkRights(ctx, next, topics)
+}
+
+// routeLoss says how the next settings would keep a topic from an upstream that gets it now, or returns "".
+func (s Settings) routeLoss(next Settings, upstream, topic string) string {
+	was, routed := s.LaneRule(upstream, topic)
+	replaces := func(r LaneRule) bool {
+		_, had := s.LaneRule(r.Upstream, topic)
+		return r.Matches(topic) && !had && (r.Filter == "" || r.Filter == was.Filter)
+	}
+	switch is, stays := next.LaneRule(upstream, topic); {
+	case !routed:
+	case is.Filter != was.Filter && is.Filter != "":
+		return fmt.Sprintf("a new filter keeps messages of %s from upstream %s", topic, upstream)
+	case !stays && !slices.ContainsFunc(next.Lanes, replaces):
+		return fmt.Sprintf("no route forwards %s to upstream %s, or all of it to another in its place", topic, upstream)
+	}
+	return ""
 }
 
 // fetches reports whether a downlink fills a topic from an upstream. No lane sends such messages back there.
@@ -64,7 +83,7 @@ func (s *Sidecar) checkRights(ctx context.Context, next Settings, topics []strin
 	for upstream, features := range *s.features.Load() {
 		for _, topic := range topics {
 			name := next.nameAt(upstream, topic)
-			if features.Denial == nil || name == "" || name == now.nameAt(upstream, topic) || checks == maxDenialChecks {
+			if features.Denial == nil || name == "" || name == now.nameAt(upstream, topic) || checks == maxDenialChecks || next.fetches(upstream, topic, s.edge.ID()) {
 				continue
 			}
 			checks++

@@ -19,7 +19,7 @@ const probeWithin = 10 * time.Second
 func (s *Sidecar) Vitals(ctx context.Context, chosen func(upstream string) bool) map[string]error {
 	progress := s.Progressing()
 	vitals := s.upstreamVitals(ctx, chosen, s.downlinks.Status)
-	vitals["the sidecar"] = progress
+	vitals[health.SidecarSubject] = progress
 	return vitals
 }
 
@@ -39,16 +39,16 @@ func (s *forwarding) upstreamVitals(ctx context.Context, chosen func(upstream st
 		if problems.Has(health.BudgetUsed) {
 			delete(probed, u.Name)
 		}
-		note("upstream "+u.Name, u.Name, problems)
+		note(health.UpstreamSubject(u.Name), u.Name, problems)
 	}
 	for i, l := range status.Lanes {
-		note("upstream "+l.Upstream+" for topic "+l.Topic, l.Upstream, lanes.Status{Lanes: status.Lanes[i : i+1]})
+		note(health.LaneSubject(l.Upstream, l.Topic), l.Upstream, lanes.Status{Lanes: status.Lanes[i : i+1]})
 	}
 	if downlinks == nil {
 		return vitals
 	}
 	for _, d := range downlinks() {
-		note("upstream "+d.Upstream+" for downlink "+d.Name, d.Upstream, d)
+		note(health.DownlinkSubject(d.Upstream, d.Name), d.Upstream, d)
 	}
 	return vitals
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
@@ -41,15 +42,16 @@ func newEdgeApply(s streams) *cobra.Command {
 own configuration. It replaces the edge's earlier overlay. The edges must have sidecar.remote: manage.
 
 The core runs the roll-out, also after this command has ended, and for edges that return or join later. An edge
-checks the file, and rolls it back if it does harm. The first such failure stops the roll-out.
+checks the file, and rolls it back if it does harm. The first such failure stops a running roll-out. Once that is
+finished, a failure concerns only its edge.
 
 Exit codes: 0 all connected edges that allow it have the file; 1 the roll-out has stopped, no edge allows it, or
 --dry-run has reached none; 2 the file is invalid, or --dry-run has found an edge that would reject it.`,
-		Example: "  sluice edge apply shops.yaml --edges 'shop-*' --dry-run -c core.yaml\n  sluice edge apply shops.yaml --edges 'shop-*' --wave 10 --yes -c core.yaml",
+		Example: "  sluice edge apply shops.yaml --edges 'shop-*' --dry-run -c core.yaml\n  sluice edge apply shops.yaml --edges 'shop-*,!shop-7' --wave 10 --yes -c core.yaml",
 		Args:    cobra.ExactArgs(1),
 	}
 	f := addRolloutFlags(cmd, s, "one, and then four times those that are done")
-	cmd.Flags().StringSliceVar(&f.rollout.Edges, "edges", nil, "the ids or `PATTERNS` of the edges; * matches any characters")
+	cmd.Flags().StringSliceVar(&f.rollout.Edges, "edges", nil, "the ids or `PATTERNS` of the edges; * matches any characters, and ! before one excludes it")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what would change at each connected edge, and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if len(f.rollout.Edges) == 0 {
@@ -69,9 +71,15 @@ Exit codes: 0 all connected edges that allow it have the file; 1 the roll-out ha
 			if err != nil {
 				return err
 			}
+			if f.rollout.Excludes() && view.older {
+				return errors.New("a master runs an older release, which would ignore a pattern with !; upgrade it, or list the edges")
+			}
 			edges := view.edgesOf(&f.rollout)
 			for _, pattern := range f.rollout.Edges {
-				if !slices.ContainsFunc(edges, matchingID(pattern)) {
+				ids, excludes := strings.CutPrefix(pattern, enroll.Except)
+				if excludes && !slices.ContainsFunc(view.edges, matchingID(ids)) {
+					cmd.PrintErrf("warning: %q excludes no listed edge\n", pattern)
+				} else if !excludes && !slices.ContainsFunc(edges, matchingID(ids)) {
 					cmd.PrintErrf("warning: no listed edge matches %q; only edges that join later would get the file\n", pattern)
 				}
 			}

@@ -29,6 +29,7 @@ type fleetView struct {
 	edges    []fleet.Edge
 	rollouts fleet.Rollouts
 	busy     bool // a wave is running
+	older    bool // see fleet.RolloutList.Finishes
 }
 
 // viewFleet fails only if no master responds, and otherwise writes a warning about those that do not.
@@ -41,6 +42,7 @@ func viewFleet(ctx context.Context, c *client.Client, warnings io.Writer) (v fle
 	succeeded, failure := eachFleet(ctx, c, &where{}, func(call fleet.Caller) error {
 		list, err := call.Rollouts(ctx, "")
 		v.rollouts, v.busy = v.rollouts.Merge(list.Rollouts), v.busy || list.Busy
+		v.older = v.older || err == nil && !list.Finishes
 		return err
 	})
 	if err = cmp.Or(failure, err); err != nil && succeeded > 0 && len(v.edges) > 0 {
@@ -77,7 +79,7 @@ func (f *rolloutFlags) follow(ctx context.Context, c *client.Client, first fleet
 		}
 		settled := p.Done + p.Failed + p.Withheld
 		reached = max(reached, settled+p.Pending)
-		complete := p.Pending == 0 && settled == reached && (p.Failed == 0 || p.Stop != nil)
+		complete := p.Pending == 0 && (p.Finished || settled == reached && (p.Failed == 0 || p.Stop != nil))
 		if complete || p.Stopped() && !view.busy || time.Since(active) > rolloutPatience {
 			return f.conclude(p, view.edgesOf(r))
 		}

@@ -67,6 +67,9 @@ type Edge struct {
 	Connected     bool   `json:"connected,omitempty"`      // it has enrolled, and a connection of it is open
 	ConfigFailure string `json:"config_failure,omitempty"` // why its newest roll-out has failed at it
 	ConfigKnown   bool   `json:"config_known,omitempty"`   // the core has the roll-out of its overlay
+	ConfigHeld    bool   `json:"config_held,omitempty"`    // it gets no order, because it has followed a later roll-out than the core has
+	ConfigBehind  string `json:"config_behind,omitempty"`  // which overlay it should have instead, and why it has not
+	configCause   string // of Config.Failed, if this broker knows it
 
 	// Awaited marks an edge that has joined, at LastContact, and has made no request since.
 	Awaited bool `json:"awaited,omitempty"`
@@ -174,6 +177,7 @@ func (e *Edge) merge(other Edge) {
 	}
 	if other.Figures != nil && (e.Figures == nil || other.ReportAge < e.ReportAge) {
 		e.Figures, e.ReportAge, e.User, e.ConfigKnown = other.Figures, other.ReportAge, other.User, other.ConfigKnown
+		e.ConfigFailure, e.ConfigHeld, e.ConfigBehind = other.ConfigFailure, other.ConfigHeld, other.ConfigBehind
 	}
 	e.LossAge, e.CloneAge = latest(e.LossAge, other.LossAge), latest(e.CloneAge, other.CloneAge)
 	e.RejectedUser, e.Revoked = cmp.Or(e.RejectedUser, other.RejectedUser), e.Revoked || other.Revoked
@@ -183,7 +187,7 @@ func (e *Edge) merge(other Edge) {
 	if e.Rights == nil || e.Rights.SendUnknown {
 		e.Rights = cmp.Or(other.Rights, e.Rights)
 	}
-	e.Connected, e.ConfigFailure = e.Connected || other.Connected, cmp.Or(e.ConfigFailure, other.ConfigFailure)
+	e.Connected = e.Connected || other.Connected
 	e.MissedCommands += other.MissedCommands
 	if other.Refused != nil {
 		e.Refused = new(append(e.RefusedHosts(), *other.Refused...))

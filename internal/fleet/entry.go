@@ -33,6 +33,7 @@ type entry struct {
 	awaited bool
 	// unreachable keeps an edge out of waves until its next report, because it has not taken an order.
 	unreachable bool
+	ordered     lastOrder
 
 	hasLost      bool
 	lostAt       time.Duration // of the last report with a new loss
@@ -95,6 +96,9 @@ func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 		edge.ReportAge = now - e.reportedAt
 	}
 	edge.branches, edge.Connected = e.branches, !e.unreachable // see Table.addAccess
+	if e.figures != nil && e.figures.Config.Failed == e.ordered.rollout {
+		edge.configCause = e.ordered.cause
+	}
 	edge.RollbackAge, edge.TurnAge = e.branches.ages(date)
 	if e.hasLost {
 		edge.LossAge = max(now-e.lostAt, 1)

@@ -53,6 +53,7 @@ func (t *Table) Collect(s metrics.Series) {
 	}
 	s.Count("fleet_loss_reports_total", t.losses.Load(), "Reports that showed a new loss of messages.")
 	collectLosses(s, edges)
+	t.manager.Rollouts().collectStopped(s, edges)
 }
 
 // collectLosses writes the age of recent losses. Unlike a counter, it survives a restart or a fail-over, and

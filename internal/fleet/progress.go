@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/observe/metrics"
 )
 
 // Progress says how far a roll-out has come. It counts each listed edge that matches, unless that is revoked.
@@ -31,13 +33,13 @@ func (all Rollouts) Progress(r *Rollout, edges []Edge) Progress {
 		p.State = "taken back"
 	case r.Stopped():
 		p.State = "stopped"
-	case p.Pending > 0:
+	case p.Pending > 0 && !r.Finished:
 		p.State = "running"
-	case p.Failed > 0:
+	case p.Failed > 0 && !r.Finished:
 		p.State = "failed"
-	case p.Offline > 0, p.Done+p.Withheld == 0:
+	case p.Pending+p.Offline > 0, p.Done+p.Failed+p.Withheld == 0:
 		p.State = "waiting"
-	case p.Done == 0 && p.Withheld > 0:
+	case p.Done+p.Failed == 0:
 		p.State = "replaced"
 	}
 	return p
@@ -56,9 +58,9 @@ func (p *Progress) counterOf(all Rollouts, e *Edge) *int {
 	switch {
 	case e.Unmanaged() != "":
 		return &p.Skipped
-	case has.Version == p.Version, p.Undoes != "" && !awaitsUndo && (has.Version == "" || all.Find(string(has.Version)) != nil):
+	case has.Version == p.Version, p.Undoes != "" && !awaitsUndo && (has.Version == "" || all.get(has.Version) != nil):
 		return &p.Done
-	case has.Failed == p.Version, p.Stop != nil && p.Stop.Edge == e.ID:
+	case has.Failed == p.Version && (by == p.Rollout || p.Stop != nil), p.Stop != nil && p.Stop.Edge == e.ID:
 		return &p.Failed
 	case by != p.Rollout && (!awaitsUndo || all.undoOf(p.Undoes) != p.Rollout) && has.Trial != p.Version:
 		return &p.Withheld
@@ -82,16 +84,59 @@ func (p Progress) Counts() string {
 	return strings.Join(parts, ", ")
 }
 
-// describe sets what the roll-outs say about an edge.
+// describe sets what the roll-outs say about an edge: it has the overlay that was last chosen for it, or a field says why not.
 func (all Rollouts) describe(e *Edge) {
-	switch r := all.first(func(r *Rollout) bool { return r.Matches(e.ID) }); {
-	case r == nil || r.Stop == nil:
-	case r.Stop.Edge == e.ID:
-		e.ConfigFailure = fmt.Sprintf("%s: %s", r.Version, r.Stop.Cause)
-	case e.Figures != nil && e.Config.Failed == r.Version: // the core keeps only the first cause
-		e.ConfigFailure = fmt.Sprintf("%s: 'sluice edge logs %s' has the cause", r.Version, e.ID)
+	var has Config
+	if e.Figures != nil {
+		has = e.Config
 	}
-	e.ConfigKnown = e.Figures != nil && e.Config.Version != "" && all.Find(string(e.Config.Version)) != nil
+	_, by := all.nextStep(e.ID, has)
+	e.ConfigKnown, e.ConfigHeld = all.get(has.Version) != nil, by != nil && all.overrules(has, by)
+	chosen, stopped := all.newestFor(e.ID, all.stands), all.stoppedFor(e.ID)
+	switch {
+	case stopped != nil && (stopped.Stop.Edge == e.ID && has.Version != stopped.Version || has.Failed == stopped.Version):
+		e.ConfigFailure = e.describeFailure(stopped)
+	case by != nil && by.Version != "" && has.Failed == by.Version:
+		e.ConfigFailure = e.describeFailure(by)
+	case e.Figures == nil, e.Remote != Manage, has.Trial != "", e.ConfigHeld: // the label or another problem says it
+	case chosen.Stop != nil && chosen.Version != has.Version:
+		e.ConfigBehind = fmt.Sprintf("%s, which was stopped at edge %s", chosen.Version, chosen.Stop.Edge)
+	case by != nil:
+		e.ConfigBehind = cmp.Or(string(chosen.Version), "its own file") + ", which it gets in a wave while it is connected"
+	}
+}
+
+// stoppedFor returns the newest roll-out for an edge if that is stopped, or else nil.
+func (all Rollouts) stoppedFor(edge string) *Rollout {
+	r := all.first(func(r *Rollout) bool { return r.Matches(edge) })
+	if r == nil || !r.Stopped() {
+		return nil
+	}
+	return r
+}
+
+func (e *Edge) describeFailure(r *Rollout) string {
+	cause := fmt.Sprintf("'sluice edge logs %s' has the cause", e.ID)
+	switch {
+	case e.configCause != "" && e.Config.Failed == r.Version:
+		cause = e.configCause
+	case r.Stop != nil && r.Stop.Edge == e.ID:
+		cause = r.Stop.Cause
+	}
+	return fmt.Sprintf("%s: %s", r.Version, cause)
+}
+
+// collectStopped writes a series for each stopped roll-out that is still the newest for a listed edge.
+func (all Rollouts) collectStopped(s metrics.Series, edges []Edge) {
+	stopped := map[*Rollout]bool{}
+	for _, e := range edges {
+		stopped[all.stoppedFor(e.ID)] = true
+	}
+	for _, r := range all {
+		if stopped[r] {
+			s.With("version", string(r.Version)).With("edge", r.Stop.Edge).Count("fleet_rollout_stopped", 1, "A roll-out that has failed at an edge, until it is replaced or taken back.")
+		}
+	}
 }
 
 // Unmanaged returns why an edge takes no overlay, or "" if it does or has not reported yet.
@@ -134,8 +179,11 @@ func (e *Edge) configProblems() (found []Problem) {
 	if e.ConfigFailure != "" {
 		found = append(found, reasonFor(codeRolloutFailed).with(" %s", e.ConfigFailure))
 	}
-	if e.Figures != nil && e.Config.Version != "" && !e.ConfigKnown {
+	if e.ConfigHeld || e.Figures != nil && e.Config.Version != "" && !e.ConfigKnown {
 		found = append(found, reasonFor(codeConfigUnknown))
+	}
+	if e.ConfigBehind != "" && !e.Revoked {
+		found = append(found, reasonFor(codeConfigBehind).with(" %s", e.ConfigBehind))
 	}
 	return found
 }

@@ -32,6 +32,7 @@ const (
 	codeHostReplaced  = "host-replaced"
 	codeRolloutFailed = "rollout-failed"
 	codeConfigUnknown = "config-unknown"
+	codeConfigBehind  = "config-behind"
 	codeAwaited       = "never-reported"
 	codeHalted        = "forwarding-halted"
 	codeOldBacklog    = "old-backlog"
@@ -100,8 +101,8 @@ var reasons = []Problem{
 	{"state-lost", Warning, "Has lost a state file", askEdge},
 	{"state-not-saved", Warning, "Cannot save its state", "Check the edge's disk."},
 	{"config-not-in-force", Warning, "Its new configuration is not in force", "'sluice status --edge ID' names the file to correct."},
-	{codeRolloutFailed, Warning, "Has failed the roll-out", "Correct the file and run 'sluice edge apply' again, or run 'sluice edge rollback'."},
-	{codeConfigUnknown, Warning, "Has an overlay that the core does not know", "The core may have been restored. See the overlay with 'sluice config show --edge ID', and apply its file again."},
+	{codeRolloutFailed, Warning, "Has failed the roll-out", "Remove the cause, and the edge tries a finished roll-out again. Otherwise run 'sluice edge apply' with a corrected file, or 'sluice edge rollback'."},
+	{codeConfigUnknown, Warning, "Has followed a roll-out that the core does not know", "The core may have been restored. See the overlay with 'sluice config show --edge ID', and repeat the last 'sluice edge apply' or 'sluice edge rollback'."},
 	{codeClockWrong, Warning, "Its clock is wrong", "Give the edge a time service. If all edges are off by the same time, check their upstream's clock."},
 	{"certificate-invalid", Warning, "A certificate is not valid", "Set the edge's clock, or renew the certificate."},
 	{"certificate-expiring", Warning, "A certificate expires soon", "Renew it; 'sluice status --edge ID' names the file."},
@@ -113,6 +114,7 @@ var reasons = []Problem{
 	{"group-dead-letters", Notice, "A local consumer group has dead letters", askEdge},
 	{codeLimited, Notice, "Is limited to its rate", "If its messages must not wait, raise the rate with 'sluice edge update --rate'."},
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget with 'sluice edge apply FILE --edges ID' if its messages must not wait."},
+	{codeConfigBehind, Notice, "Should have", "'sluice edge rollouts' has the progress, and the cause of a stop."},
 	{codeAwaited, Notice, "Has joined or was admitted, but has not reported here", "Start its sidecar, unless it reports to another broker."},
 	{"starting", Notice, "Is starting", "Wait for its next report."},
 }

@@ -78,8 +78,11 @@ func (r *Report) Append(b []byte) []byte {
 	}
 	b = append(append(b, byte(len(others))), others...)
 	b = r.appendClock(r.appendRemote(b))
-	if code := slices.Index(commandUses, r.Commands); code > 0 {
-		b = append(b, byte(code))
+	if code := slices.Index(commandUses, r.Commands); code > 0 || r.Config.Remembers {
+		b = append(b, byte(max(code, 0)))
+	}
+	if decision := r.Config.Decision; r.Config.Remembers {
+		b = appendCount(append(append(b, byte(len(decision.Rollout))), decision.Rollout...), decision.At)
 	}
 	return b
 }
@@ -87,7 +90,7 @@ func (r *Report) Append(b []byte) []byte {
 // appendRemote takes one byte unless the edge has had an overlay.
 func (r *Report) appendRemote(b []byte) []byte {
 	mode := byte(max(slices.Index(modes, r.Remote), 0))
-	if r.Config == (Config{}) {
+	if r.Config == (Config{Remembers: r.Config.Remembers, Decision: r.Config.Decision}) {
 		return append(b, mode)
 	}
 	b = append(b, mode|configBit)
@@ -106,10 +109,7 @@ func (d *decoder) remote() (mode Mode, c Config) {
 		mode = modes[code&^configBit]
 	}
 	if code&configBit != 0 {
-		c = Config{Version(d.text()), Version(d.text()), Version(d.text()), Version(d.text())}
-	}
-	if d.err == nil && !c.valid() {
-		d.err = errVersion
+		c = Config{Version: Version(d.text()), Previous: Version(d.text()), Trial: Version(d.text()), Failed: Version(d.text())}
 	}
 	return mode, c
 }
@@ -148,8 +148,16 @@ func ParseReport(body []byte) (Report, error) {
 	}
 	r.Remote, r.Config = d.remote()
 	r.ClockAhead = d.clockAhead(&r.Figures)
-	if len(d.rest) > 0 && int(d.rest[0]) < len(commandUses) {
-		r.Commands = commandUses[d.byte()]
+	if len(d.rest) > 0 {
+		if code := int(d.byte()); code < len(commandUses) {
+			r.Commands = commandUses[code]
+		}
+	}
+	if len(d.rest) > 0 && r.Remote == Manage {
+		r.Config.Remembers, r.Config.Decision = true, Decision{Version(d.text()), d.number(maxCount)}
+	}
+	if d.err == nil && !r.Config.valid() {
+		d.err = errVersion
 	}
 	codes := r.Problem + strings.ReplaceAll(r.OtherProblems, " ", "")
 	if d.err == nil && (max(len(r.Problem), len(r.OtherProblems)) > maxCodeBytes || strings.ContainsFunc(codes, unprintable)) {

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 )
 
 // A Version names a roll-out, such as "3-9f2c". The number rises. The random part tells roll-outs apart that two
@@ -38,19 +40,38 @@ type Config struct {
 	Previous Version `json:"previous,omitempty"` // the one before that
 	Trial    Version `json:"trial,omitempty"`    // the roll-out whose health window is open
 	Failed   Version `json:"failed,omitempty"`   // the roll-out that it has last rejected or rolled back
+
+	// Remembers is false for an older release, which keeps no Decision.
+	Remembers bool     `json:"remembers,omitempty"`
+	Decision  Decision `json:"decision,omitzero"`
 }
 
 func (c Config) valid() bool {
-	return c.Version.Valid() && c.Previous.Valid() && c.Trial.Valid() && c.Failed.Valid()
+	return c.Version.Valid() && c.Previous.Valid() && c.Trial.Valid() && c.Failed.Valid() && c.Decision.Rollout.Valid()
+}
+
+// A Decision is the newest roll-out for an edge at the time of its last successful order. An edge keeps it, so that a
+// core can tell whether it has lost a roll-out which the edge has followed.
+type Decision struct {
+	Rollout Version `json:"rollout"`
+	At      int64   `json:"at,omitempty"` // the start of that roll-out in Unix seconds; 0 if unknown
+}
+
+// precedes reports whether r was started after the decision. A restored core gives numbers again, and its clock may be
+// wrong, so either is enough. A roll-out from its backup has neither a higher number nor a later time.
+func (d Decision) precedes(r *Rollout) bool {
+	return r.Version != d.Rollout && (r.Version.number() >= d.Rollout.number() || d.At > 0 && r.Time.Unix() > d.At)
 }
 
 // An Order tells an edge to change its overlay. It is the body of OverlayRoute and OverlayDiffRoute, and may be repeated.
 type Order struct {
-	Rollout   Version `json:"rollout"`
-	From      Version `json:"from"` // an edge with another version ignores the order
-	To        Version `json:"to"`   // Rollout, unless that goes back
-	AllowDrop bool    `json:"allow_drop,omitempty"`
-	Text      string  `json:"text"`
+	Rollout   Version  `json:"rollout"`
+	From      Version  `json:"from"` // an edge with another version ignores the order
+	To        Version  `json:"to"`   // Rollout, unless that goes back; From if only the decision is new
+	AllowDrop bool     `json:"allow_drop,omitempty"`
+	Text      string   `json:"text"`
+	Decision  Decision `json:"decision,omitzero"`
+	Retry     bool     `json:"retry,omitempty"` // an earlier failure of the roll-out does not count
 }
 
 // An Outcome is the response of OverlayRoute. A GET waits up to TrialPoll for the end of a health window.
@@ -66,15 +87,13 @@ const (
 	MaxTrial = time.Minute
 	// TrialPoll is described at Outcome.
 	TrialPoll = 20 * time.Second
-
-	// keptTexts is the number of files that are kept for one list of patterns.
-	keptTexts = 10
 )
 
-// A Rollout gives edges an overlay, or takes that of an earlier roll-out back. Only Stop and Text ever change.
+// A Rollout gives edges an overlay, or takes that of an earlier roll-out back. It changes only in ways that Merge
+// keeps: it gets a Stop, it is Finished, and it loses its Text and then its Edges.
 type Rollout struct {
 	Version   Version   `json:"version"`
-	Edges     []string  `json:"edges"`          // patterns of ids
+	Edges     []string  `json:"edges"`          // patterns of ids; see Matches
 	Text      string    `json:"text,omitempty"` // dropped once it is of no more use
 	Undoes    Version   `json:"undoes,omitempty"`
 	Wave      int       `json:"wave,omitempty"` // edges at once; 0 lets the waves grow
@@ -82,6 +101,8 @@ type Rollout struct {
 	User      string    `json:"user"`
 	Time      time.Time `json:"time"`
 	Stop      *Stop     `json:"stop,omitempty"`
+	// Finished means that the file has passed at an edge, and that no connected edge was left. No failure stops it after that.
+	Finished bool `json:"finished,omitempty"`
 }
 
 // A Stop is an edge's rejection or roll-back.
@@ -93,8 +114,29 @@ type Stop struct {
 // Stopped reports whether no further edge gets the roll-out. One edge cannot keep the others from going back.
 func (r *Rollout) Stopped() bool { return r.Stop != nil && r.Undoes == "" }
 
-// Matches reports whether the roll-out is for an edge.
-func (r *Rollout) Matches(edge string) bool { return matchesAny(r.Edges, edge) }
+// running reports whether a failure would stop the roll-out.
+func (r *Rollout) running() bool { return r.Undoes == "" && r.Stop == nil && !r.Finished }
+
+// stopsAt reports whether a failure at an edge would stop the roll-out. Any other failure is that edge's problem.
+func (r *Rollout) stopsAt(edge string) bool { return r.running() && r.Matches(edge) }
+
+// Matches reports whether the roll-out is for an edge: a pattern matches its id, and none that begins with "!" does.
+func (r *Rollout) Matches(edge string) (matches bool) {
+	for _, pattern := range r.Edges {
+		pattern, excludes := strings.CutPrefix(pattern, enroll.Except)
+		found, _ := path.Match(pattern, edge)
+		if found && excludes {
+			return false
+		}
+		matches = matches || found
+	}
+	return matches
+}
+
+// Excludes reports whether the roll-out has a pattern that begins with "!".
+func (r *Rollout) Excludes() bool { return slices.ContainsFunc(r.Edges, isExclusion) }
+
+func isExclusion(pattern string) bool { return strings.HasPrefix(pattern, enroll.Except) }
 
 func matchesAny(patterns []string, name string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
@@ -109,6 +151,11 @@ type Rollouts []*Rollout
 // Find returns a roll-out by its version or number, or nil.
 func (all Rollouts) Find(name string) *Rollout {
 	return all.first(func(r *Rollout) bool { return r.Version.Is(name) })
+}
+
+// get returns the roll-out that has a version, or nil.
+func (all Rollouts) get(v Version) *Rollout {
+	return all.first(func(r *Rollout) bool { return r.Version == v })
 }
 
 func (all Rollouts) first(matches func(*Rollout) bool) *Rollout {
@@ -131,35 +178,6 @@ func (all Rollouts) Latest() *Rollout {
 	})
 }
 
-// target returns the roll-out whose file an edge should have, or an empty one. A stopped roll-out counts only for
-// the edges on which it has worked.
-func (all Rollouts) target(edge string, has Config) *Rollout {
-	return cmp.Or(all.first(func(r *Rollout) bool {
-		usable := r.Stop == nil || r.Version == has.Version || r.Version == has.Previous
-		return r.Undoes == "" && usable && r.Matches(edge) && all.undoOf(r.Version) == nil
-	}), new(Rollout))
-}
-
-// orderFor returns what an edge has yet to do, and the roll-out that asks for it. That is nil if nothing is due.
-func (all Rollouts) orderFor(edge string, has Config) (Order, *Rollout) {
-	target := all.target(edge, has)
-	by := target
-	if undo := all.undoOf(has.Version); undo != nil && undo.Version.compare(target.Version) > 0 {
-		by = undo
-		// A version between the two has never run on this edge, so it must follow in its own waves.
-		if previous := all.Find(string(has.Previous)); previous != nil && all.undoOf(previous.Version) == nil {
-			target = previous
-		}
-	}
-	switch {
-	case target.Version == has.Version, by.Stopped(), by.Stop != nil && has.Failed == by.Version:
-		return Order{}, nil
-	case by.Version.number() < has.Version.number(): // a restored core must not take the fleet back unasked
-		return Order{}, nil
-	}
-	return Order{Rollout: by.Version, From: has.Version, To: target.Version, AllowDrop: by.AllowDrop, Text: target.Text}, by
-}
-
 // Merge returns the union of two lists. The result does not depend on the order of merges, so no master leads.
 func (all Rollouts) Merge(others Rollouts) (merged Rollouts) {
 	both := slices.DeleteFunc(slices.Concat(all, others), func(r *Rollout) bool { return r == nil })
@@ -170,26 +188,16 @@ func (all Rollouts) Merge(others Rollouts) (merged Rollouts) {
 			continue
 		}
 		last := merged[len(merged)-1]
-		last.Text = cmp.Or(last.Text, r.Text)
+		last.Finished = last.Finished || r.Finished
+		if r.Text == "" {
+			last.Text = ""
+		}
+		if len(r.Edges) == 0 {
+			last.Edges = r.Edges
+		}
 		if r.Stop != nil && (last.Stop == nil || r.Stop.Edge+r.Stop.Cause < last.Stop.Edge+last.Stop.Cause) {
 			last.Stop = r.Stop
 		}
 	}
-	merged.dropOldTexts()
 	return merged
-}
-
-// dropOldTexts drops each file that keptTexts good ones for the same edges have followed. The rest of a roll-out
-// stays, so that a master which was away cannot bring back a stopped one.
-func (all Rollouts) dropOldTexts() {
-	good, undone := map[string]int{}, map[Version]bool{}
-	for _, r := range all {
-		edges := strings.Join(r.Edges, ",")
-		undone[r.Undoes] = true
-		if good[edges] >= keptTexts {
-			r.Text = ""
-		} else if r.Undoes == "" && r.Stop == nil && !undone[r.Version] {
-			good[edges]++
-		}
-	}
 }

@@ -3,7 +3,9 @@ package fleet
 import (
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
+	"time"
 )
 
 func numbered(n int) Version {
@@ -14,7 +16,7 @@ func numbered(n int) Version {
 }
 
 func applied(n int, pattern string) *Rollout {
-	return &Rollout{Version: numbered(n), Edges: []string{pattern}, Text: "{}"}
+	return &Rollout{Version: numbered(n), Edges: strings.Split(pattern, ","), Text: "{}"}
 }
 
 func stopped(r *Rollout) *Rollout {
@@ -42,6 +44,11 @@ func TestOrderForAnEdge(t *testing.T) {
 		"forward past a missed roll-back":   {all: Rollouts{applied(3, "*"), undo(2, 1), applied(1, "*")}, has: 1, by: 3, to: 3},
 		"nothing from a restored core":      {all: Rollouts{applied(1, "*")}, has: 2},
 		"nothing from a core that is empty": {has: 2},
+		"not the file that it has left":     {all: Rollouts{applied(2, "*"), applied(1, "*")}, has: 1, previous: 2},
+		"the file of its new id":            {all: Rollouts{applied(2, "plant-1"), applied(1, "*")}, has: 2, by: 1, to: 1},
+		"no file under its new id":          {all: Rollouts{applied(1, "plant-1")}, has: 1, by: 1},
+		"not back to the file of an old id": {all: Rollouts{undo(3, 2), applied(2, "*"), applied(1, "plant-1")}, has: 2, previous: 1, by: 3},
+		"not one that excludes it":          {all: Rollouts{applied(2, "!shop-1,shop-*"), applied(1, "shop-*,!shop-2")}, by: 1, to: 1},
 	} {
 		order, _ := c.all.orderFor("shop-1", Config{Version: numbered(c.has), Previous: numbered(c.previous)})
 		if order.Rollout != numbered(c.by) || order.To != numbered(c.to) {
@@ -50,20 +57,75 @@ func TestOrderForAnEdge(t *testing.T) {
 	}
 }
 
-func TestMergeKeepsStopsAndTheLastGoodFiles(t *testing.T) {
-	var a, b Rollouts
-	for n := 1; n <= 30; n++ {
-		a = append(a, applied(n, "*"))
-		if n > 15 {
-			b = append(b, stopped(applied(n, "*")))
+func TestLatestDecisionWinsOverARestoredCore(t *testing.T) {
+	began := time.Unix(1e9, 0)
+	has := Config{Version: numbered(1), Previous: numbered(2), Remembers: true, Decision: Decision{numbered(5), began.Unix()}}
+	for name, c := range map[string]struct {
+		number int
+		after  time.Duration
+		wins   bool
+	}{"from the backup": {3, -time.Hour, false}, "a lower number, later": {3, time.Hour, true}, "a higher number, by a wrong clock": {6, -time.Hour, true}} {
+		r := applied(c.number, "*")
+		r.Time = began.Add(c.after)
+		all, e := Rollouts{r, applied(1, "*")}, Edge{ID: "shop-1", Figures: &Figures{Remote: Manage, Config: has}}
+		all.describe(&e)
+		if _, by := all.orderFor(e.ID, has); (by != nil) != c.wins || e.ConfigHeld == c.wins {
+			t.Errorf("%s: ordered by %+v, and listed with %v", name, by, e.configProblems())
 		}
 	}
+}
+
+func TestOnlyItsOwnEdgesRaiseTheNumberOfARollout(t *testing.T) {
+	edges := []managedEdge{{id: "plant-1", has: Config{Version: numbered(900)}}, {id: "shop-1", has: Config{Decision: Decision{Rollout: numbered(7)}}}}
+	if v := nextVersion(Rollouts{applied(1, "*")}, applied(0, "shop-*"), edges); v.number() != 8 {
+		t.Errorf("the next version is %s", v)
+	}
+}
+
+func TestMergeKeepsStopsAndDroppedFiles(t *testing.T) {
+	var a, b Rollouts
+	for n := 40; n > 0; n-- {
+		a, b = append(a, applied(n, "shop-*")), append(b, applied(n, "shop-*"))
+		if n > 25 {
+			stopped(b[len(b)-1])
+		}
+	}
+	b = append(b, applied(0, "shop-1"), applied(0, "plant-1")).pruned(keptFiles, map[Version]bool{numbered(2): true, numbered(27): true})
+	if narrower, other := b[40], b[41]; narrower.Text != "" || other.Text == "" {
+		t.Errorf("the roll-outs for one edge are %+v and %+v", narrower, other)
+	}
+	b = b[:40]
 	merged := a.Merge(b)
 	if !reflect.DeepEqual(merged, b.Merge(a)) || !reflect.DeepEqual(merged, merged.Merge(a)) {
 		t.Error("the order of merges matters")
 	}
-	if !merged.Find("16").Stopped() || merged.Find("6").Text == "" || merged.Find("5").Text != "" {
-		t.Errorf("16, 6 and 5 are %+v, %+v and %+v", merged.Find("16"), merged.Find("6"), merged.Find("5"))
+	for n, want := range map[int]string{32: "{} 1", 31: " 0", 27: "{} 1", 16: "{} 1", 15: " 1", 6: " 1", 5: " 0", 2: "{} 1"} {
+		r := merged.get(numbered(n))
+		if got := fmt.Sprint(r.Text, " ", len(r.Edges)); got != want || r.Stopped() != (n > 25) {
+			t.Errorf("%d is %+v, want the text and the number of patterns %q", n, r, want)
+		}
+	}
+}
+
+func TestOnlyRolloutsInForceFillTheStore(t *testing.T) {
+	large := func(n int, site string) *Rollout {
+		r := applied(n, site)
+		r.Text = strings.Repeat("x", maxRolloutBytes/5)
+		return r
+	}
+	var all Rollouts
+	for n, step := range []struct {
+		r    *Rollout
+		fits bool
+	}{
+		{large(1, "a"), true}, {undo(2, 1), true}, {stopped(large(3, "b")), true}, {large(4, "c"), true}, {large(5, "c"), true},
+		{large(6, "d"), true}, {large(7, "e"), true}, {large(8, "f"), true}, {large(9, "g"), false},
+		{undo(10, 8), true}, {large(11, "g"), true},
+	} {
+		var fits bool
+		if all, fits = all.with(step.r, nil); fits != step.fits {
+			t.Fatalf("roll-out %d fits: %v", n+1, fits)
+		}
 	}
 }
 

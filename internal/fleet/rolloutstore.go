@@ -1,19 +1,20 @@
 package fleet
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
@@ -28,20 +29,7 @@ const (
 	maxPatterns     = 1000
 	// maxLead is how far the version that an edge reports can raise the next number.
 	maxLead = 1000
-	// peerGrace is how long a master that has gone holds up the waves of the others. Its successor may have a wave to finish.
-	peerGrace = time.Minute
-	// exchangePause keeps masters that cannot agree from spinning.
-	exchangePause = 100 * time.Millisecond
-
-	// FieldDigest in protocol.ListRollouts identifies the roll-outs that the sender has.
-	FieldDigest = "digest"
 )
-
-// A RolloutList is the response to protocol.ListRollouts.
-type RolloutList struct {
-	Rollouts Rollouts `json:"rollouts,omitempty"` // none if the sender has the same
-	Busy     bool     `json:"busy,omitempty"`     // the master runs a wave, or is about to
-}
 
 // savedRollouts is the content of the state file, which is replaced as a whole. A roll-out and a wave are saved before
 // an edge hears of them. So after a power cut or a fail-over, the master asks the edges of the last wave again, and
@@ -55,19 +43,27 @@ type savedRollouts struct {
 }
 
 func (s *savedRollouts) seal() *savedRollouts {
-	text, _ := json.Marshal(s.Rollouts) // strings, numbers and current times cannot fail
-	s.digest, s.bytes = fmt.Sprintf("%.12x", sha256.Sum256(text)), len(text)
+	s.digest, s.bytes = s.Rollouts.measure()
 	return s
+}
+
+// measure returns a digest of the list, and the size of its JSON.
+func (all Rollouts) measure() (digest string, bytes int) {
+	text, _ := json.Marshal(all) // strings, numbers and current times cannot fail
+	return fmt.Sprintf("%.12x", sha256.Sum256(text)), len(text)
 }
 
 // A Manager keeps a master's copy of the roll-outs, and takes them to its edges. It is safe for concurrent use.
 type Manager struct {
 	table    *Table
+	loaded   Rollouts // at the start
 	saved    atomic.Pointer[savedRollouts]
 	claiming atomic.Bool               // see nextWave
 	syncedAt atomic.Pointer[time.Time] // nil before the first sync
 	due      wake.Signal               // an edge may need an order
 	differs  wake.Signal               // another master may have other roll-outs
+	failing  wake.Signal               // an edge waits for a change of its circumstances
+	merged   sync.Map                  // the digest of the list that each older master has last sent, by its name
 
 	saving longlock.Mutex
 	file   *state.File
@@ -77,12 +73,13 @@ type Manager struct {
 }
 
 func openManager(t *Table) *Manager {
-	m := &Manager{table: t, due: wake.NewSignal(), differs: wake.NewSignal(), missing: map[string]time.Time{}}
+	m := &Manager{table: t, due: wake.NewSignal(), differs: wake.NewSignal(), failing: wake.NewSignal(), missing: map[string]time.Time{}}
 	m.file = state.NewFile(t.o.FS, t.o.Path+rolloutsSuffix, t.o.Logger)
 	saved, err := state.LoadValue[savedRollouts](m.file)
 	if err != nil {
 		t.o.Logger.Error("cannot read the roll-outs; edges keep the configuration that they have", "err", err)
 	}
+	m.loaded = saved.Rollouts
 	m.saved.Store(saved.seal())
 	return m
 }
@@ -120,69 +117,6 @@ func (m *Manager) change(change func(*savedRollouts), evenUnsaved bool) error {
 	return nil
 }
 
-func (m *Manager) merge(others Rollouts) {
-	for _, r := range others {
-		if known := m.Rollouts().Find(string(r.Version)); r.Stop != nil && (known == nil || known.Stop == nil) {
-			m.table.o.Access.ForgetDenial(r.Stop.Edge) // as in deliver
-		}
-	}
-	m.record(func(s *savedRollouts) { s.Rollouts = s.Rollouts.Merge(others) })
-}
-
-// List serves protocol.ListRollouts. Another digest means that the sender may have news, which this master then fetches.
-func (m *Manager) List(digest string) RolloutList {
-	claiming := m.claiming.Load() // first, because it ends after the wave is saved
-	saved := m.saved.Load()
-	list := RolloutList{Busy: claiming || saved.Wave != nil}
-	if digest != saved.digest {
-		list.Rollouts = saved.Rollouts
-		if digest != "" {
-			m.differs.Notify()
-		}
-	}
-	return list
-}
-
-// sync merges the roll-outs of the other masters. It reports whether one of them may be running a wave.
-func (m *Manager) sync(ctx context.Context) (busy bool, err error) {
-	m.syncing.Lock()
-	defer m.syncing.Unlock()
-	peers, err := m.table.peers(ctx)
-	if err != nil {
-		return false, err
-	}
-	for name, since := range m.missing {
-		m.missing[name] = cmp.Or(since, time.Now())
-	}
-	for _, name := range slices.Sorted(maps.Keys(peers)) {
-		limited, cancel := context.WithTimeout(ctx, probeTimeout)
-		list, failure := peers[name].Rollouts(limited, m.saved.Load().digest)
-		cancel()
-		if failure != nil && !errors.Is(failure, ErrUnsupported) {
-			m.missing[name] = cmp.Or(m.missing[name], time.Now())
-			continue
-		}
-		m.missing[name], busy = time.Time{}, busy || list.Busy
-		if len(list.Rollouts) > 0 {
-			m.merge(list.Rollouts)
-		}
-	}
-	for _, since := range m.missing {
-		busy = busy || time.Since(since) < peerGrace
-	}
-	m.syncedAt.Store(new(time.Now()))
-	return busy, nil
-}
-
-// exchange syncs whenever masters differ, also during a wave.
-func (m *Manager) exchange(ctx context.Context) {
-	for m.differs.Wait(ctx) {
-		_, _ = m.sync(ctx) // the next step repeats it, and logs a failure
-		m.due.Notify()
-		wake.Sleep(ctx, exchangePause)
-	}
-}
-
 // Start serves protocol.StartRollout. It sets the version and the time, and the edges of a roll-out that goes back.
 func (m *Manager) Start(ctx context.Context, r Rollout) (*Rollout, error) {
 	if _, err := m.sync(ctx); err != nil {
@@ -196,32 +130,53 @@ func (m *Manager) Start(ctx context.Context, r Rollout) (*Rollout, error) {
 	if err := r.Check(); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	if r.Undoes == "" && m.saved.Load().bytes > maxRolloutBytes {
-		return nil, fmt.Errorf("the roll-outs have reached their limit of %d MiB", maxRolloutBytes>>20)
-	}
-	edges := m.table.managed()
+	r.Time, r.Stop, r.Finished = time.Now().UTC(), nil, false
+	edges, fits := m.table.managed(), true
 	err := m.update(func(s *savedRollouts) {
-		r.Version, r.Time, r.Stop = nextVersion(s.Rollouts, edges), time.Now().UTC(), nil
-		s.Rollouts = s.Rollouts.Merge(Rollouts{&r})
+		r.Version = nextVersion(s.Rollouts, &r, edges)
+		s.Rollouts, fits = s.Rollouts.with(&r, edges)
 	})
+	if !fits {
+		return nil, fmt.Errorf("the roll-outs in force have reached their limit of %d MiB; take back those for retired edges with 'sluice edge rollback'", maxRolloutBytes>>20)
+	}
 	if err != nil {
 		return nil, err
 	}
-	Audit(m.table.o.Logger).Info("roll-out started", "version", r.Version, "user", r.User, "edges", r.Edges, "undoes", r.Undoes, "allow_drop", r.AllowDrop)
 	_, _ = m.sync(ctx) // has the others fetch it now; after a failure they do so before their next wave
 	m.due.Notify()
 	return &r, nil
 }
 
-// nextVersion is also above the versions of edges, which a restored core may not know.
-func nextVersion(all Rollouts, edges []managedEdge) Version {
+// with returns the list with a new roll-out, and without what is of no more use. If that does not fit, it returns the
+// list unchanged. A roll-out that goes back always fits, because it makes room.
+func (all Rollouts) with(r *Rollout, edges []managedEdge) (next Rollouts, fits bool) {
+	inUse := map[Version]bool{}
+	for _, e := range edges {
+		inUse[e.has.Version], inUse[e.has.Previous] = true, true
+	}
+	delete(inUse, "")
+	for _, kept := range []int{keptFiles, 1} {
+		next = all.pruned(kept, inUse).Merge(Rollouts{r})
+		_, bytes := next.measure()
+		if bytes <= maxRolloutBytes || r.Undoes != "" {
+			return next, true
+		}
+	}
+	return all, false
+}
+
+// nextVersion is also above the decisions that the edges of r have followed, which a restored core may not know.
+func nextVersion(all Rollouts, r *Rollout, edges []managedEdge) Version {
 	var known int
 	if len(all) > 0 {
 		known = all[0].Version.number()
 	}
 	last := known
 	for _, e := range edges {
-		last = max(last, min(e.has.Version.number(), known+maxLead))
+		followed := max(e.has.Version.number(), e.has.Previous.number(), e.has.Decision.Rollout.number())
+		if followed > last && r.Matches(e.id) {
+			last = min(followed, known+maxLead)
+		}
 	}
 	var tag [2]byte
 	_, _ = rand.Read(tag[:]) // it never fails
@@ -231,15 +186,17 @@ func nextVersion(all Rollouts, edges []managedEdge) Version {
 // Check returns an error if a roll-out exceeds a limit. The edges check its file.
 func (r *Rollout) Check() error {
 	switch {
-	case len(r.Edges) == 0 || len(r.Edges) > maxPatterns:
+	case r.Undoes == "" && len(r.Edges) == 0 || len(r.Edges) > maxPatterns:
 		return fmt.Errorf("a roll-out needs 1 to %d ids or patterns of edges", maxPatterns)
+	case r.Undoes == "" && !slices.ContainsFunc(r.Edges, func(pattern string) bool { return !isExclusion(pattern) }):
+		return fmt.Errorf("the list of edges only excludes; for all other edges, write '*,%s'", r.Edges[0])
 	case r.Undoes == "" && (r.Text == "" || len(r.Text) > MaxOverlay):
 		return fmt.Errorf("the file must have 1 to %d bytes", MaxOverlay)
 	case r.Wave < 0:
 		return errors.New("a wave must have at least one edge")
 	}
 	for _, pattern := range r.Edges {
-		if _, err := path.Match(pattern, ""); err != nil || pattern == "" || len(pattern) > 128 {
+		if _, err := path.Match(pattern, ""); err != nil || strings.TrimPrefix(pattern, enroll.Except) == "" || len(pattern) > 128 {
 			return fmt.Errorf("%.128q is not an id or a pattern of edges", pattern)
 		}
 	}

@@ -3,28 +3,21 @@ package fleet
 import (
 	"cmp"
 	"context"
-	"errors"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
-// A master compares the version in each edge's report with the roll-outs, and sends orders in waves. So an edge that
-// returns, joins or was restored needs no rule of its own. The whole core runs one wave at a time.
+// A master compares the version in each edge's report with the roll-outs, and sends orders in waves. The whole core
+// runs one wave at a time.
 
 const (
 	// By default the first wave has one edge, and each further one waveGrowth times those that are done.
 	waveGrowth, maxWave = 4, 1000
-	// silenceLimit is how long a wave waits for an edge that may have its order: enough to roll back and reconnect.
-	silenceLimit = MaxTrial + 2*time.Minute
-	// edgeLimit is how long a wave waits for an edge that responds without coming to a result.
-	edgeLimit = 10 * time.Minute
-	// orderPause separates the orders to one edge.
-	orderPause = 2 * time.Second
+	// returnGrace is how long the edges have to come back to a master that has started, before it finishes a roll-out.
+	returnGrace = 2 * time.Minute
 	// syncInterval is the age of the last sync from which a report causes another.
 	syncInterval = time.Minute
 )
@@ -39,6 +32,7 @@ type wave struct {
 type managedEdge struct {
 	id      string
 	has     Config
+	ordered lastOrder
 	ignored bool // see entry.unreachable
 }
 
@@ -47,7 +41,7 @@ func (t *Table) managed() (edges []managedEdge) {
 	defer t.mu.Unlock()
 	for id, e := range t.entries {
 		if e.figures != nil && e.figures.Remote == Manage {
-			edges = append(edges, managedEdge{id, e.figures.Config, e.unreachable})
+			edges = append(edges, managedEdge{id, e.figures.Config, e.ordered, e.unreachable})
 		}
 	}
 	return edges
@@ -67,16 +61,19 @@ func (m *Manager) reported(r *Report) {
 	if r.Remote != Manage {
 		return
 	}
-	_, by := m.Rollouts().orderFor(r.Edge, r.Config)
-	if at := m.syncedAt.Load(); by != nil || at == nil || time.Since(*at) > syncInterval {
+	all := m.Rollouts()
+	_, by := all.orderFor(r.Edge, r.Config)
+	has := all.get(r.Config.Version)
+	if at := m.syncedAt.Load(); by != nil || has != nil && has.running() || at == nil || time.Since(*at) > syncInterval {
 		m.due.Notify()
 	}
 }
 
 func (m *Manager) run(ctx context.Context) {
-	var exchanging sync.WaitGroup
-	defer exchanging.Wait()
-	exchanging.Go(func() { m.exchange(ctx) })
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { m.exchange(ctx) })
+	background.Go(func() { m.watchFailures(ctx) })
 	if m.saved.Load().Wave != nil {
 		m.due.Notify()
 	}
@@ -99,7 +96,7 @@ func (m *Manager) run(ctx context.Context) {
 	}
 }
 
-// step finishes the saved wave, or else runs the next one. again means that edges may still be due.
+// step finishes the saved wave, or else runs the next one. again means that there may be more to do.
 func (m *Manager) step(ctx context.Context) (ran, again bool, err error) {
 	w := m.saved.Load().Wave
 	resumed := w != nil
@@ -126,40 +123,69 @@ func (m *Manager) step(ctx context.Context) (ran, again bool, err error) {
 // nextWave saves the next wave unless another master has one. Each master shows its claim before it looks at the
 // others, so of two that start together at least one waits.
 func (m *Manager) nextWave(ctx context.Context) (w *wave, waiting bool, err error) {
-	claim := m.chooseWave() != nil
+	claim := len(m.survey(m.saved.Load()).due) > 0
 	m.claiming.Store(claim)
 	defer m.claiming.Store(false)
-	busy, err := m.sync(ctx)
-	if w = m.chooseWave(); w == nil || busy || !claim || err != nil {
-		return nil, w != nil, err
+	others, err := m.sync(ctx)
+	if err != nil {
+		return nil, true, err
+	}
+	s := m.survey(m.saved.Load())
+	if s.failed > 0 {
+		m.failing.Notify()
+	}
+	waiting = m.finish(s, others)
+	if w = s.chooseWave(); w == nil || others.busy || !claim {
+		return nil, waiting || w != nil, nil
 	}
 	return w, false, m.update(func(s *savedRollouts) { s.Wave = w })
 }
 
-// chooseWave returns connected edges of the newest roll-out that has any due, or nil.
-func (m *Manager) chooseWave() *wave {
-	all, newest := m.Rollouts(), new(Rollout)
-	due, failed, done := map[*Rollout][]string{}, map[*Rollout][]string{}, map[Version]int{}
+// A survey says how the edges of one master stand with the roll-outs.
+type survey struct {
+	*savedRollouts
+	due    map[Version][]managedEdge // the connected edges that need an order
+	has    map[Version]int           // the number of edges with each version
+	passed map[Version]bool          // the running roll-outs that an edge has and keeps
+	failed int                       // the connected edges that wait for a change of their circumstances
+}
+
+func (m *Manager) survey(saved *savedRollouts) survey {
+	s := survey{savedRollouts: saved, due: map[Version][]managedEdge{}, has: map[Version]int{}, passed: map[Version]bool{}}
 	for _, e := range m.table.managed() {
-		done[e.has.Version]++
-		_, by := all.orderFor(e.id, e.has)
-		if by == nil || e.ignored || len(m.table.connections(e.id)) == 0 {
-			continue
-		}
-		due[by] = append(due[by], e.id)
-		if e.has.Failed == by.Version {
-			failed[by] = append(failed[by], e.id)
-		}
-		if by.Version.compare(newest.Version) > 0 {
-			newest = by
+		s.has[e.has.Version]++
+		switch order, by := s.Rollouts.orderFor(e.id, e.has); {
+		case by == nil:
+			if r := s.Rollouts.get(e.has.Version); r != nil && r.stopsAt(e.id) {
+				s.passed[r.Version] = true
+			}
+		case e.ignored || len(m.table.connections(e.id)) == 0:
+		case m.failsAgain(e, order):
+			s.failed++
+		default:
+			s.due[by.Version] = append(s.due[by.Version], e)
 		}
 	}
-	edges, size := due[newest], max(waveGrowth*done[newest.Version], 1)
-	switch {
-	case len(edges) == 0:
+	return s
+}
+
+// chooseWave returns edges of the newest roll-out that has any due, or nil.
+func (s survey) chooseWave() *wave {
+	newest := s.Rollouts.first(func(r *Rollout) bool { return len(s.due[r.Version]) > 0 })
+	if newest == nil {
 		return nil
-	case len(failed[newest]) > 0: // they were cut off for longer than their wave waited
-		edges = failed[newest]
+	}
+	var edges, failed []string
+	for _, e := range s.due[newest.Version] {
+		edges = append(edges, e.id)
+		if e.has.Failed == newest.Version && newest.stopsAt(e.id) {
+			failed = append(failed, e.id)
+		}
+	}
+	size := max(waveGrowth*s.has[newest.Version], 1)
+	switch {
+	case len(failed) > 0: // they were cut off for longer than their wave waited
+		edges = failed
 	case newest.Undoes != "":
 		size = maxWave
 	}
@@ -167,65 +193,40 @@ func (m *Manager) chooseWave() *wave {
 	return &wave{newest.Version, edges[:min(len(edges), cmp.Or(newest.Wave, size), maxWave)]}
 }
 
-// deliver takes one edge through a roll-out. ordered means that the edge may have its order already.
-func (m *Manager) deliver(ctx context.Context, id string, v Version, ordered bool) {
-	var has Config
-	m.table.withReported(id, func(e *entry) { has = e.figures.Config })
-	poll := ordered
-	for began, heard := time.Now(), time.Now(); ctx.Err() == nil && time.Since(heard) < silenceLimit && time.Since(began) < edgeLimit; {
-		if m.Rollouts().undoOf(v) != nil {
-			return
+// unfinished returns the running roll-outs for which this master has an edge, or may soon have one.
+func (m *Manager) unfinished(s survey) (versions []Version) {
+	returning := time.Since(m.table.opened) < returnGrace
+	for _, r := range s.Rollouts {
+		inWave := s.Wave != nil && s.Wave.Rollout == r.Version
+		if r.running() && (inWave || len(s.due[r.Version]) > 0 || returning && m.loaded.get(r.Version) != nil) {
+			versions = append(versions, r.Version)
 		}
-		outcome, due, err := m.ask(ctx, id, v, has, poll)
-		refusal, refused := errors.AsType[*control.Error](err)
-		if IsOffline(err) && !ordered || refused && refusal.Status == http.StatusForbidden {
-			break
-		}
-		ordered, poll = true, true
-		if err == nil && due {
-			heard, has, poll = time.Now(), outcome.Config, outcome.Trial != ""
-			m.table.withReported(id, func(e *entry) { e.setConfig(has) })
-		}
-		switch _, by := m.Rollouts().orderFor(id, has); {
-		case !due, by == nil && !poll && has.Failed != v:
-			return
-		case err == nil && has.Failed == v:
-			m.table.o.Access.ForgetDenial(id) // the edge has stopped asking, so nobody should grant it
-			m.stop(v, Stop{id, clip(outcome.Cause)})
-			return
-		}
-		wake.Sleep(ctx, orderPause)
 	}
-	m.table.withReported(id, func(e *entry) { e.unreachable = true })
+	return versions
 }
 
-// ask sends an edge its order if that is still due, or with poll asks what has become of it.
-func (m *Manager) ask(ctx context.Context, id string, v Version, has Config, poll bool) (o Outcome, due bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*TrialPoll)
-	defer cancel()
-	switch order, by := m.Rollouts().orderFor(id, has); {
-	case poll:
-		err = Transport(m.table.Call).Do(ctx, Call{Edge: id, Method: http.MethodGet, Path: OverlayRoute}, nil, &o)
-	case order.Rollout == v:
-		err = Transport(m.table.Call).Do(ctx, Call{Edge: id, Method: http.MethodPost, Path: OverlayRoute, User: by.User}, order, &o)
-	default:
-		return o, false, nil
+// finish marks each roll-out that has passed at an edge, and for which no master has another. It reports whether one that
+// has passed is left.
+func (m *Manager) finish(s survey, others peerState) (waiting bool) {
+	unfinished := append(m.unfinished(s), others.unfinished...)
+	for v := range s.passed {
+		if others.uncertain || slices.Contains(unfinished, v) {
+			waiting = true
+			continue
+		}
+		m.amend(v, func(r *Rollout) { r.Finished = r.Stop == nil })
 	}
-	if err == nil && !o.valid() {
-		err = errVersion
-	}
-	return o, true, err
+	return waiting
 }
 
-// stop records that a roll-out has failed at an edge.
-func (m *Manager) stop(v Version, why Stop) {
-	m.table.o.Logger.Error("a roll-out has failed at an edge", "version", v, "edge", why.Edge, "cause", why.Cause)
+// amend records a change of one roll-out, and has the other masters fetch it.
+func (m *Manager) amend(v Version, change func(*Rollout)) {
 	defer m.differs.Notify()
 	m.record(func(s *savedRollouts) {
-		if r := s.Rollouts.Find(string(v)); r != nil && r.Stop == nil {
-			stopped := *r
-			stopped.Stop = &why
-			s.Rollouts = s.Rollouts.Merge(Rollouts{&stopped})
+		if r := s.Rollouts.get(v); r != nil {
+			changed := *r
+			change(&changed)
+			s.Rollouts = s.Rollouts.Merge(Rollouts{&changed})
 		}
 	})
 }

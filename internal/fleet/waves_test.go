@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -21,7 +23,8 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// A modelFleet is two masters, and edges that test an overlay for 30 s. The text "bad" cuts them off for that time.
+// A modelFleet is two masters, and edges that test an overlay for 30 s. The text "bad" cuts them off for that time,
+// and the text "needs {edge}" fails unless the core has a topic with the edge's id.
 type modelFleet struct {
 	t     *testing.T
 	dir   string
@@ -31,13 +34,14 @@ type modelFleet struct {
 	masters     [2]*Table // nil while it is down
 	stop        [2]func()
 	edges       map[string]*modelEdge
-	most, tried int // health windows at once, and of bad files
+	topics      map[string]bool
+	most, tried int // health windows at once, and failed ones
 }
 
 func newModelFleet(t *testing.T, edges int) *modelFleet {
-	f := &modelFleet{t: t, dir: t.TempDir(), edges: map[string]*modelEdge{}}
+	f := &modelFleet{t: t, dir: t.TempDir(), edges: map[string]*modelEdge{}, topics: map[string]bool{}}
 	for i := range edges {
-		f.edges[fmt.Sprint("shop-", i)] = new(modelEdge)
+		f.edges[fmt.Sprint("shop-", i)] = &modelEdge{Config: Config{Remembers: i > 0}}
 	}
 	for i := range f.masters {
 		f.disks[i].FS = segment.OS()
@@ -81,7 +85,7 @@ type modelAccess struct {
 func (a modelAccess) Connections(id string) []Caller {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if e := a.edges[id]; e.master == a.master && !e.offline && !e.cut {
+	if e := a.edges[id]; e != nil && e.master == a.master && !e.offline && !e.cut {
 		return []Caller{a.serveEdge}
 	}
 	return nil
@@ -96,8 +100,14 @@ func (f *modelFleet) serveEdge(_ context.Context, req *protocol.Command) (*proto
 	defer f.mu.Unlock()
 	var order Order
 	e := f.edges[call.Edge]
-	if json.Unmarshal(call.Body, &order) == nil && e.Trial == "" && e.Version == order.From && e.Failed != order.Rollout {
-		f.beginLocked(e, order)
+	switch {
+	case e == nil:
+		return nil, errors.New("gone")
+	case json.Unmarshal(call.Body, &order) != nil, e.Trial != "", e.Version != order.From:
+	case e.Remembers && order.To == order.From:
+		e.Decision, e.Failed = order.Decision, ""
+	case e.Failed != order.Rollout || e.Remembers && order.Retry:
+		f.beginLocked(e, order, f.worksLocked(order.Text, call.Edge))
 	}
 	if e.cut {
 		return nil, errors.New("cut off")
@@ -106,8 +116,18 @@ func (f *modelFleet) serveEdge(_ context.Context, req *protocol.Command) (*proto
 	return NewResponse(http.StatusOK, body).Command(), nil
 }
 
-func (f *modelFleet) beginLocked(e *modelEdge, order Order) {
-	e.Trial, e.cut = order.Rollout, order.Text == "bad"
+func (f *modelFleet) worksLocked(text, edge string) bool {
+	return text != "bad" && (text != "needs {edge}" || f.topics[edge])
+}
+
+func (f *modelFleet) hasTopic(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.topics[name]
+}
+
+func (f *modelFleet) beginLocked(e *modelEdge, order Order, works bool) {
+	e.Trial, e.Failed, e.cut = order.Rollout, "", order.Text == "bad"
 	trying := 0
 	for _, other := range f.edges {
 		if other.Trial != "" {
@@ -118,10 +138,13 @@ func (f *modelFleet) beginLocked(e *modelEdge, order Order) {
 	time.AfterFunc(30*time.Second, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if e.cut {
+		if !works {
 			e.Trial, e.Failed, e.cut, f.tried = "", order.Rollout, false, f.tried+1
-		} else {
-			e.Config = Config{Version: order.To, Previous: e.Version}
+			return
+		}
+		e.Version, e.Previous, e.Trial = order.To, e.Version, ""
+		if e.Remembers {
+			e.Decision = order.Decision
 		}
 	})
 }
@@ -155,6 +178,7 @@ func (f *modelFleet) change(change func()) {
 func (f *modelFleet) start(i int) {
 	table := Open(Options{
 		FS: &f.disks[i], Path: filepath.Join(f.dir, fmt.Sprint(i)), Access: modelAccess{nil, f, i}, Logger: slog.New(slog.DiscardHandler),
+		HasTopic: f.hasTopic,
 		Peers: func(context.Context) (map[string]Caller, error) {
 			return map[string]Caller{"other": f.callerOf(1 - i)}, nil
 		},
@@ -290,5 +314,82 @@ func TestResumedWaveSendsNoOrderOfARolloutThatWasTakenBack(t *testing.T) {
 				t.Error("the edge has tried the file")
 			}
 		})
+	})
+}
+
+func TestLateEdgeFailsAloneAndTriesAgainAfterAChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newModelFleet(t, 3)
+		f.change(func() {
+			f.topics["shop-0"], f.topics["shop-2"], f.edges["shop-1"].offline, f.edges["shop-2"].offline = true, true, true, true
+		})
+		v := f.startAt(0, Rollout{Text: "needs {edge}"})
+		f.pass(time.Minute)
+		for _, id := range []string{"shop-1", "shop-2"} {
+			f.change(func() { f.edges[id].offline = false })
+			f.pass(10 * time.Minute)
+		}
+		f.change(func() { f.topics["unrelated"] = true })
+		f.pass(time.Minute)
+		if got, want := fmt.Sprint(f.listed("shop-1").configProblems()), string(v)+": harm"; !strings.Contains(got, want) {
+			t.Errorf("the list has %s, want %q", got, want)
+		}
+		f.change(func() {
+			if f.tried != 1 || f.edges["shop-2"].Version != v {
+				t.Errorf("after %d failed attempts the next edge has %+v", f.tried, f.edges["shop-2"])
+			}
+			f.topics["shop-1"] = true
+		})
+		f.pass(time.Minute)
+		f.wantEverywhere(v)
+	})
+}
+
+func TestRolloutRunsOnThroughARestartOfTheCore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newModelFleet(t, 3)
+		f.change(func() { f.topics["shop-0"] = true })
+		v := f.startAt(0, Rollout{Text: "needs {edge}"})
+		f.stop[0]()
+		f.change(func() { f.edges["shop-1"].offline, f.edges["shop-2"].offline = true, true })
+		f.start(0)
+		f.pass(time.Minute)
+		f.change(func() { f.edges["shop-1"].offline = false })
+		f.pass(5 * time.Minute)
+		if r := f.masters[1].manager.Rollouts().get(v); !r.Stopped() {
+			t.Errorf("the roll-out is %+v", r)
+		}
+	})
+}
+
+// listed returns an edge as the list of all masters has it.
+func (f *modelFleet) listed(id string) *Edge {
+	all := Merge(f.masters[0].List(), f.masters[1].List())
+	return &all[slices.IndexFunc(all, func(e Edge) bool { return e.ID == id })]
+}
+
+func TestMastersOfTwoReleasesStopExchanging(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var table *Table
+		var calls atomic.Int32
+		known := Rollouts{applied(1, "*")}
+		digest, _ := known.measure()
+		older := func(context.Context, *protocol.Command) (*protocol.Command, error) {
+			calls.Add(1)
+			time.AfterFunc(time.Second, func() { table.manager.List(digest) }) // it has seen another digest
+			return protocol.NewJSONResponse(nil, &RolloutList{Rollouts: known})
+		}
+		table = Open(Options{
+			FS: segment.OS(), Path: filepath.Join(t.TempDir(), "edges"), Logger: slog.New(slog.DiscardHandler),
+			Peers: func(context.Context) (map[string]Caller, error) { return map[string]Caller{"older": older}, nil },
+		})
+		table.manager.merge(known)
+		table.manager.amend(numbered(1), func(r *Rollout) { r.Finished = true })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		table.manager.run(ctx)
+		if calls.Load() > 2 {
+			t.Errorf("the older master was asked %d times", calls.Load())
+		}
 	})
 }

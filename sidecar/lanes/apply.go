@@ -74,7 +74,7 @@ func (s *Set) Forecast(to Settings) Forecast {
 	}
 	for q := range s.spool.Queues() {
 		for _, r := range rules.of(q.Topic()) {
-			if n := q.DispatchedMax() - s.startOffset(r.Upstream, q); n > 0 && cursorOf(q, r.Upstream) == nil && !inherited[laneKey{r.Upstream, q.Topic()}] {
+			if n := q.DispatchedMax() - s.startOffset(r, q); n > 0 && cursorOf(q, r.Upstream) == nil && !inherited[laneKey{r.Upstream, q.Topic()}] {
 				f.Resent[r.Upstream] += n
 			}
 		}
@@ -104,7 +104,7 @@ func (s *Set) apply(to Settings, rollBack bool) {
 	s.applying = true
 	s.mu.Unlock()
 
-	old := s.plan.Load()
+	old, history := s.plan.Load(), s.history.load()
 	if old.schedulers == nil {
 		s.restoreUnsavedCursors(rules, to.Upstreams)
 	}
@@ -140,7 +140,7 @@ func (s *Set) apply(to Settings, rollBack bool) {
 		}
 	}
 	s.reroute(next, existing)
-	s.dropLanes(old, rollBack)
+	s.dropLanes(old, history, rollBack)
 	// After a crash, only a route's current failover upstreams report the messages that its cursor repeats.
 	if before := old.rules.failovers(); len(before) > 0 && !slices.Equal(before, rules.failovers()) {
 		_ = s.spool.SaveCursors() // the spool reports a failed save and retries it
@@ -245,6 +245,9 @@ func (s *Set) reroute(next *plan, existing map[laneKey]bool) {
 			delete(s.retiring, key)
 			l.added = l.added || old == nil
 		}
+		if r != nil && (old == nil || !old.treatsAlike(r.Rule)) {
+			l.resetRecord()
+		}
 	}
 	s.known, s.applying = 0, false
 	s.addForwardersLocked()
@@ -277,7 +280,7 @@ func (s *Set) cursorsWithoutRule(old *plan) map[laneKey][]*spool.Cursor {
 
 // dropLanes decides about the cursors of lanes that have lost their rule. Such a cursor would retain all
 // future messages, but it is removed only where that loses none.
-func (s *Set) dropLanes(old *plan, rollBack bool) {
+func (s *Set) dropLanes(old *plan, oldHistory records, rollBack bool) {
 	undone := map[string][]*spool.Cursor{}
 	for l, cursors := range s.cursorsWithoutRule(old) {
 		s.mu.Lock()
@@ -304,6 +307,7 @@ func (s *Set) dropLanes(old *plan, rollBack bool) {
 	}
 	for name, cursors := range undone {
 		s.o.Logger.Info("removing the cursors of a route that was rolled back", "upstream", name, "queues", len(cursors))
+		s.keepBookmarks(name, oldHistory[name].Destination, old, cursors)
 		_ = s.removeOrphans(name, cursors) // the spool reports a failed save and retries it
 	}
 }

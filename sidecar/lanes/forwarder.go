@@ -326,7 +326,7 @@ func (f *forwarder) prepareLocked(ctx context.Context) (err error) {
 	set := f.lane.set
 	if !f.current() {
 		f.resetLocked()
-		if f.cursor, err = set.spool.Cursor(f.lane.upstream, f.queue, f.queue.Min()); err == nil {
+		if f.cursor, err = set.spool.Cursor(f.lane.upstream, f.queue, set.resumeOffset(f.route.rule, f.queue)); err == nil {
 			err = f.loadSplits()
 		}
 		if err != nil {

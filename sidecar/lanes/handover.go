@@ -77,16 +77,16 @@ func (s *Set) leavesOut(heir string, c *spool.Cursor) bool {
 }
 
 // startOffset returns where a new cursor begins: at the cursor of an upstream that is transferring to this
-// one, has taken over from it, or has failed to hand over to it. Otherwise it begins at the oldest message.
-func (s *Set) startOffset(name string, q *spool.Queue) int64 {
-	history := s.history.load()
+// one, has taken over from it, or has failed to hand over to it. Otherwise it begins at resumeOffset.
+func (s *Set) startOffset(lane *rule, q *spool.Queue) int64 {
+	name, history := lane.Upstream, s.history.load()
 	for _, c := range q.Cursors() {
 		failed := slices.Contains(history[name].Formerly, c.Name()) && !s.plan.Load().rules.join(c.Name(), q.Topic())
 		if r := history[c.Name()]; failed || r.Heir == name || slices.Contains(r.Formerly, name) {
 			return c.Offset()
 		}
 	}
-	return q.Min()
+	return s.resumeOffset(lane, q)
 }
 
 // planHandovers groups the cursors that have a successor.

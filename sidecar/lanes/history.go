@@ -39,6 +39,8 @@ type record struct {
 	Lanes []filterUse `json:"lanes,omitempty"`
 	// Filters lists the filters that its lanes have ever had.
 	Filters []filterUse `json:"filters,omitempty"`
+	// Bookmarks has the positions of the cursors that the last roll-back has removed, by bookmarkKey.
+	Bookmarks map[string]bookmark `json:"bookmarks,omitempty"`
 }
 
 type filterUse struct {

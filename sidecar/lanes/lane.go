@@ -26,6 +26,7 @@ type lane struct {
 
 	mu     sync.Mutex // a leaf
 	counts Counts
+	record Record
 	rate   float64 // settled messages per second, at rateAt
 	rateAt time.Time
 
@@ -59,6 +60,7 @@ func (l *lane) count(s *scheduler, c Counts, settled int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.counts.add(c)
+	l.record.add(c)
 	l.settled += settled
 	if c.Parked > 0 {
 		l.parkedAt = time.Now()

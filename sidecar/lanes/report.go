@@ -151,7 +151,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 		s.State, s.LastError = Blocked, fmt.Sprintf("keys behind a refused message: %d; see 'sluice dlq list'", keys)
 	}
 	l.mu.Lock()
-	s.Counts, s.Rate = l.counts, math.Round(l.rateLocked()*100)/100
+	s.Counts, s.Record, s.Rate = l.counts, l.record, math.Round(l.rateLocked()*100)/100
 	l.mu.Unlock()
 	var idle *entry
 	if r := l.route.Load(); r != nil {

@@ -240,7 +240,7 @@ func (s *Set) addForwardersLocked() <-chan struct{} {
 				l.forwarders = append(l.forwarders, f)
 			}
 			// The cursor retains messages from now on. The forwarder asks again, and reports an error.
-			_, _ = s.spool.Cursor(r.Upstream, q, s.startOffset(r.Upstream, q))
+			_, _ = s.spool.Cursor(r.Upstream, q, s.startOffset(r.rule, q))
 			f.wake()
 		}
 	}

@@ -54,6 +54,7 @@ type LaneStatus struct {
 	OldestAge    time.Duration `json:"oldest_age_ns"`
 	Linger       time.Duration `json:"linger_ns,omitempty"` // of its upstream
 	Rate         float64       `json:"rate"`                // messages settled per second, lately
+	Record       Record        `json:"-"`
 	Counts
 }
 

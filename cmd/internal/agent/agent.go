@@ -43,7 +43,12 @@ func New(process Process, storeDir string, fsys segment.FS) (*Agent, error) {
 }
 
 // SetConfig tells the agent of a configuration that the process has put into force.
-func (a *Agent) SetConfig(c *configs.Config) { a.config.Store(c) }
+func (a *Agent) SetConfig(c *configs.Config) {
+	a.config.Store(c)
+	if o := a.overlays.Load(); o != nil && o.attempt.Load() == nil {
+		o.changed.Notify()
+	}
+}
 
 // LogWriter returns a writer that keeps the last lines of the process's log for the core. Each Write is one line.
 func (a *Agent) LogWriter() io.Writer { return &a.recent }

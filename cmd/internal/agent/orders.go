@@ -15,12 +15,13 @@ func (o *Overlays) serveOrder(r *http.Request) (fleet.Outcome, error) {
 	if err := control.Read(r, &order); err != nil {
 		return fleet.Outcome{}, err
 	}
-	if order.Rollout == "" || !order.Rollout.Valid() || !order.To.Valid() || len(order.Text) > fleet.MaxOverlay {
+	if order.Rollout == "" || !order.Rollout.Valid() || !order.To.Valid() || !order.Decision.Rollout.Valid() || len(order.Text) > fleet.MaxOverlay {
 		return fleet.Outcome{}, control.Errorf(http.StatusBadRequest, "the order has an invalid version, or more than %d bytes", fleet.MaxOverlay)
 	}
 	o.orderMu.Lock()
 	defer o.orderMu.Unlock()
-	if now := o.outcome(); now.Trial == "" && now.Version == order.From && now.Failed != order.Rollout {
+	now := o.outcome()
+	if now.Trial == "" && now.Version == order.From && (now.Failed != order.Rollout || order.Retry || order.To == order.From) {
 		o.attempt.Store(&attempt{order, make(chan struct{})})
 		o.ordered.Notify()
 	}

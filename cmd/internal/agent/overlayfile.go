@@ -25,9 +25,10 @@ const OverlayFile = "lanes/overlay.json"
 // overlay is applied, and the text is saved after its health window. So a power cut leaves the last good overlay,
 // and an overlay that kills the process is not tried forever.
 type savedOverlay struct {
-	Version  fleet.Version `json:"version"`
-	Text     string        `json:"text"`
-	Previous fleet.Version `json:"previous"`
+	Version  fleet.Version  `json:"version"`
+	Text     string         `json:"text"`
+	Previous fleet.Version  `json:"previous"`
+	Decision fleet.Decision `json:"decision,omitzero"`
 
 	Tried    fleet.Version `json:"tried,omitempty"` // the last roll-out; empty if it has succeeded
 	Attempts int           `json:"attempts,omitempty"`

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,12 +26,13 @@ type Overlays struct {
 	saver   *state.Saver
 	attempt atomic.Pointer[attempt] // nil unless one runs
 	ordered wake.Signal             // notifies Run of a new attempt
+	changed wake.Signal             // notifies Run of a local change, after which a failed roll-out may work
 
 	orderMu sync.Mutex // lets only one order begin an attempt
 
 	// These fields span the attempts at one roll-out. Only Run uses them.
-	failures map[int]int   // the number of failed attempts, by attemptError.limit
-	baseline reload.Vitals // the health checks before the first attempt, whose effects a later one may still see
+	failures map[int]int // the number of failed attempts, by attemptError.limit
+	baseline *baseline
 }
 
 // An attempt is an order that is being checked, or in its health window.
@@ -46,8 +48,11 @@ func (a *Agent) OpenOverlays(store segment.FS) (*Overlays, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the overlay from the core: %w", err)
 	}
-	o := &Overlays{agent: a, ordered: wake.NewSignal(), failures: map[int]int{}}
+	o := &Overlays{agent: a, ordered: wake.NewSignal(), changed: wake.NewSignal(), failures: map[int]int{}}
 	o.saved.Store(&saved)
+	if saved.Attempts <= maxAttempts { // a restart is a change, unless the overlay has caused the restarts
+		o.forgetFailure()
+	}
 	o.saver = state.NewSaver(state.SaverOptions{
 		Save: func() error { return file.Save(state.JSON(o.saved.Load())) }, Delay: time.Minute, Retry: time.Minute,
 		Logger: a.log, Subject: "the overlay from the core", Effect: "a restart would bring back the previous one until the edge connects",
@@ -67,13 +72,39 @@ func (o *Overlays) Run(ctx context.Context) {
 	defer saving.Wait()
 	defer func() { _ = o.saver.Flush() }() // the saver logs a failure
 	saving.Go(func() { o.saver.Loop(ctx) })
-	for o.ordered.Wait(ctx) {
-		a := o.attempt.Load()
-		o.try(ctx, a.Order)
-		o.attempt.Store(nil)
-		close(a.done)
+	var outage outageWatch
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-o.ordered:
+			a := o.attempt.Load()
+			outage.begin(o.try(ctx, a.Order))
+			o.attempt.Store(nil)
+			close(a.done)
+		case <-o.changed:
+			if !o.forgetFailure() {
+				continue
+			}
+		case <-outage.due:
+			if !outage.ended(o.sidecar.Vitals(ctx, func(string) bool { return true })) || !o.forgetFailure() {
+				continue
+			}
+		}
 		o.agent.process.RetryUpstreams() // this also reports the outcome to the core
 	}
+}
+
+// forgetFailure makes the edge stop reporting its failed roll-out, so that the core orders it again if it is still due.
+// It reports whether there was one.
+func (o *Overlays) forgetFailure() bool {
+	saved := *o.saved.Load()
+	if saved.Failure == "" {
+		return false
+	}
+	saved.Tried, saved.Attempts, saved.Failure = "", 0, ""
+	o.saved.Store(&saved)
+	return true
 }
 
 // save stores next, and retries a failed write in the background. It returns no error, because an overlay may be
@@ -85,10 +116,15 @@ func (o *Overlays) save(next savedOverlay) {
 	}
 }
 
-// try makes one attempt at an order, and saves its result.
-func (o *Overlays) try(ctx context.Context, order fleet.Order) {
+// try makes one attempt at an order, and saves its result. It returns the cause if the roll-out has failed.
+func (o *Overlays) try(ctx context.Context, order fleet.Order) (failure error) {
 	saved, log := *o.saved.Load(), fleet.Audit(o.agent.log.With("rollout", order.Rollout))
-	if saved.Tried != order.Rollout {
+	decision := cmp.Or(order.Decision, fleet.Decision{Rollout: order.Rollout}) // an older core sends none
+	if order.To == order.From {
+		o.save(savedOverlay{Version: saved.Version, Text: saved.Text, Previous: saved.Previous, Decision: decision})
+		return nil
+	}
+	if saved.Tried != order.Rollout || saved.Failure != "" {
 		saved.Tried, saved.Attempts, saved.Failure, o.baseline = order.Rollout, 0, "", nil
 		clear(o.failures)
 	}
@@ -102,21 +138,22 @@ func (o *Overlays) try(ctx context.Context, order fleet.Order) {
 	o.failures[limit]++
 	switch {
 	case ctx.Err() != nil:
-		return
+		return nil
 	case errors.Is(err, reload.ErrBusy), errors.Is(err, ErrNotInSync):
 		saved.Attempts--
 		defer wake.Sleep(ctx, fleet.TrialPoll)
 	case err == nil:
-		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version}
+		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version, Decision: decision}
 		o.agent.overlayError.Store(nil)
 		log.Info("the overlay from the core is in force", "version", order.To)
 	case o.failures[limit] >= limit, saved.Attempts >= maxAttempts:
-		saved.Failure = fmt.Sprintf("%.1000s", err)
+		saved.Failure, failure = fmt.Sprintf("%.1000s", err), err
 		log.Error("the overlay from the core has failed", "cause", err)
 	default:
 		log.Warn("the overlay from the core gets another attempt, because an outage may be the cause", "cause", err)
 	}
 	o.save(saved)
+	return failure
 }
 
 // apply puts the overlay of an order into force, and returns the result at the end of its health window.
@@ -140,7 +177,7 @@ func (o *Overlays) outcome() (now fleet.Outcome) {
 	saved := o.saved.Load()
 	// The version counts even if a local edit has made its overlay invalid. The edge reports that as its own problem,
 	// and the roll-out has not failed.
-	now.Version, now.Previous = saved.Version, saved.Previous
+	now.Version, now.Previous, now.Decision, now.Remembers = saved.Version, saved.Previous, saved.Decision, true
 	if a != nil {
 		now.Trial = a.Rollout
 	} else if saved.Failure != "" {

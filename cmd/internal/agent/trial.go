@@ -24,8 +24,10 @@ import (
 )
 
 // An overlay is tested more strictly than a local reload, because no operator is watching: a new lane or downlink
-// must work too. But one failed edge stops the whole roll-out, and in a fleet some connection is always down. So the edge
-// rolls back after each failed attempt, but reports a failure only when that kind of error has reached its attempt limit.
+// must work too. Only what the overlay changes is judged, so an old fault counts for nothing.
+//
+// One failed edge stops a running roll-out, and in a fleet some connection is always down. So the edge rolls back after each
+// failed attempt, but reports a failure only when that kind of error has reached its attempt limit.
 
 const (
 	// attemptsAfterFailure is the limit for a lane or downlink that fails while its upstream responds.
@@ -37,6 +39,8 @@ const (
 	minDailyBytes = 256 << 10
 	// maxShownLosses is the number of losses that a rejection lists.
 	maxShownLosses = 3
+	// rejectionRise is how much a lane's share of dead letters must grow to count against an overlay.
+	rejectionRise = 0.25
 )
 
 // An attemptError is the cause of a failed attempt.
@@ -62,8 +66,32 @@ type trial struct {
 	old, next                 *configs.Config
 	oldSettings, nextSettings sidecar.Settings
 	changes                   configs.Changes
-	baseline                  reload.Vitals
+	baseline                  *baseline
 	report                    *status.Report // at the start of this attempt
+}
+
+// A baseline is the state before the first attempt at a roll-out, whose effects a later one may still see.
+type baseline struct {
+	vitals reload.Vitals
+	lanes  map[string]status.Lane // by health.LaneSubject
+}
+
+// failed reports whether a lane was failing. One whose topic has had no message yet shares the state of its upstream.
+func (b *baseline) failed(upstream, topic string) bool {
+	name := health.LaneSubject(upstream, topic)
+	l, existed := b.lanes[name]
+	if !existed {
+		return b.vitals[health.UpstreamSubject(upstream)] != nil
+	}
+	return b.vitals[name] != nil || l.Record.Failing && l.Backlog > 0
+}
+
+func (t trial) takeBaseline(ctx context.Context) *baseline {
+	b := &baseline{t.sidecar.Vitals(ctx, t.affects), map[string]status.Lane{}}
+	for _, l := range t.report.Lanes {
+		b.lanes[health.LaneSubject(l.Upstream, l.Topic)] = l
+	}
+	return b
 }
 
 // step returns the reload step for an order, with the checks of a trial.
@@ -75,7 +103,7 @@ func (o *Overlays) step(ctx context.Context, order fleet.Order, dryRun bool) rel
 			return nil, err
 		}
 		if o.baseline == nil {
-			o.baseline = o.sidecar.Vitals(ctx, t.affects)
+			o.baseline = t.takeBaseline(ctx)
 		}
 		t.baseline = o.baseline
 		return t.test, ctx.Err()
@@ -135,27 +163,60 @@ func (t trial) test(ctx context.Context) error {
 		return attemptError{err, 1}
 	}
 	var found error
+	limits := t.suspects(now, report)
 	for _, name := range slices.Sorted(maps.Keys(now)) {
-		was, existed := t.baseline[name]
-		failure := attemptError{fmt.Errorf("%s does not work: %w", name, now[name]), attemptsAfterFailure}
-		switch {
-		case now[name] == nil, !existed && !t.changes.Touch("sidecar.routes", "sidecar.downlinks"): // a producer's new topic
-			continue
-		case isDenial(now[name]) && !isDenial(was):
-			failure.limit = 1
-		case was != nil:
-			continue
-		case errors.As(now[name], new(health.ProbeError)):
+		was, existed := t.baseline.vitals[name]
+		failure := attemptError{fmt.Errorf("%s does not work: %w", name, now[name]), limits[name]}
+		if isOutage(now[name]) && was == nil && (existed || failure.limit > 0) {
 			failure.limit = maxAttempts
 		}
-		if found == nil || failure.limit < attemptLimit(found) {
+		if now[name] != nil && failure.limit > 0 && (found == nil || failure.limit < attemptLimit(found)) {
 			found = failure
 		}
 	}
 	return found
 }
 
+// suspects returns the attempt limit of each subject whose failure the overlay may have caused: the sidecar, and the lanes
+// and downlinks that it changes. The other keys that it can set only slow an upstream down, or cut it off as a whole.
+func (t trial) suspects(now reload.Vitals, report *status.Report) map[string]int {
+	limits := map[string]int{}
+	if t.baseline.vitals[health.SidecarSubject] == nil {
+		limits[health.SidecarSubject] = attemptsAfterFailure
+	}
+	for _, l := range report.Lanes {
+		name := health.LaneSubject(l.Upstream, l.Topic)
+		oldRule, routed := t.oldSettings.LaneRule(l.Upstream, l.Topic)
+		nextRule, _ := t.nextSettings.LaneRule(l.Upstream, l.Topic)
+		switch {
+		case reflect.DeepEqual(oldRule, nextRule):
+		case l.Backlog == 0 && l.State == lanes.Offline && !isOutage(now[name]): // it only shows the failure of another lane
+		case isDenial(now[name]):
+			// A right belongs to the topic's name at the upstream. Other lanes may show the denial of one.
+			if (!routed || oldRule.Rename != nextRule.Rename) && l.Record.Failing {
+				limits[name] = 1
+			}
+		case !routed || !t.baseline.failed(l.Upstream, l.Topic):
+			limits[name] = attemptsAfterFailure
+		}
+	}
+	for _, d := range report.Downlinks {
+		name := health.DownlinkSubject(d.Upstream, d.Name)
+		switch was := t.baseline.vitals[name]; {
+		case reflect.DeepEqual(t.oldSettings.Downlinks[d.Name], t.nextSettings.Downlinks[d.Name]):
+		case isDenial(now[name]) && !isDenial(was):
+			limits[name] = 1
+		case was == nil:
+			limits[name] = attemptsAfterFailure
+		}
+	}
+	return limits
+}
+
 func isDenial(err error) bool { return err != nil && strings.Contains(err.Error(), forward.DenialText) }
+
+// isOutage reports whether a subject fails because its upstream does not respond at all.
+func isOutage(err error) bool { return errors.As(err, new(health.ProbeError)) }
 
 // loweredLimits returns the rate and the budget that an upstream would get, each only if it is lower than now, and otherwise 0.
 func (t trial) loweredLimits(u *status.Upstream) (rate, budget int64) {
@@ -205,19 +266,15 @@ func (t trial) testStreams(now *status.Report) error {
 	return nil
 }
 
-// testDeadLetters returns an error if a changed lane has turned most of its messages into dead letters.
+// testDeadLetters returns an error if a changed lane has turned most of its messages into dead letters, and clearly more than before.
 func (t trial) testDeadLetters(now *status.Report) error {
-	before := map[[2]string]lanes.Counts{}
-	for _, l := range t.report.Lanes {
-		before[[2]string{l.Upstream, l.Topic}] = l.Counts
-	}
 	for _, l := range now.Lanes {
 		oldRule, _ := t.oldSettings.LaneRule(l.Upstream, l.Topic)
 		nextRule, _ := t.nextSettings.LaneRule(l.Upstream, l.Topic)
-		was := before[[2]string{l.Upstream, l.Topic}]
-		parked := l.Parked - was.Parked
-		if parked > max(l.Forwarded-was.Forwarded, 0) && !reflect.DeepEqual(oldRule, nextRule) {
-			return fmt.Errorf("upstream %s has rejected most messages of %s (%d), which are dead letters now", l.Upstream, l.Topic, parked)
+		is, was := l.Record, t.baseline.lanes[health.LaneSubject(l.Upstream, l.Topic)].Record
+		share := float64(is.Parked) / float64(max(is.Parked+is.Forwarded, 1))
+		if is.Parked > is.Forwarded && share > was.Rejected()+rejectionRise && !reflect.DeepEqual(oldRule, nextRule) {
+			return fmt.Errorf("upstream %s has rejected most messages of %s (%d), which are dead letters now", l.Upstream, l.Topic, is.Parked)
 		}
 	}
 	return nil

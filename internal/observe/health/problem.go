@@ -101,3 +101,19 @@ type ProbeError struct{ Err error }
 
 func (e ProbeError) Error() string { return e.Err.Error() }
 func (e ProbeError) Unwrap() error { return e.Err }
+
+// SidecarSubject names a sidecar among its vitals.
+const SidecarSubject = "the sidecar"
+
+// UpstreamSubject names an upstream among a sidecar's vitals.
+func UpstreamSubject(upstream string) string { return "upstream " + upstream }
+
+// LaneSubject names a lane among a sidecar's vitals.
+func LaneSubject(upstream, topic string) string {
+	return UpstreamSubject(upstream) + " for topic " + topic
+}
+
+// DownlinkSubject names a downlink among a sidecar's vitals.
+func DownlinkSubject(upstream, name string) string {
+	return UpstreamSubject(upstream) + " for downlink " + name
+}
