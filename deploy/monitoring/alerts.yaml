@@ -164,6 +164,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Some edges have stopped reporting. See 'sluice edge list'."
+      - alert: SluiceRolloutHasStopped
+        expr: max by (version, edge) (sluice_fleet_rollout_stopped) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Roll-out {{ $labels.version }} has failed at edge {{ $labels.edge }}. See 'sluice edge rollouts'."
       - alert: SluiceEdgeBacklogIsOld
         expr: sluice_fleet_edge_oldest_age_seconds > 3600
         for: 5m

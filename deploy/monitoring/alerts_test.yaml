@@ -109,6 +109,17 @@ tests:
         exp_alerts:
           - exp_labels: {state: quiet, severity: warning}
             exp_annotations: {summary: "Some edges have stopped reporting. See 'sluice edge list'."}
+  - name: a stopped roll-out alerts once for all masters
+    interval: 1m
+    input_series:
+      - {series: 'sluice_fleet_rollout_stopped{instance="a",version="3-9f2c",edge="shop-1"}', values: '1'}
+      - {series: 'sluice_fleet_rollout_stopped{instance="b",version="3-9f2c",edge="shop-1"}', values: '1'}
+    alert_rule_test:
+      - alertname: SluiceRolloutHasStopped
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {version: 3-9f2c, edge: shop-1, severity: warning}
+            exp_annotations: {summary: "Roll-out 3-9f2c has failed at edge shop-1. See 'sluice edge rollouts'."}
   - name: a loss alerts at once for each edge, also in a broker's first scrape
     interval: 1m
     input_series:

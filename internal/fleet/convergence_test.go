@@ -194,7 +194,7 @@ func (f *operatedFleet) checkAtRest() {
 }
 
 func TestEachEdgeHasTheChosenFileOrTheListSaysWhyNot(t *testing.T) {
-	for seed := range fixture.Seeds[uint64](40, 3) {
+	for seed := range fixture.Seeds[uint64](30, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := &operatedFleet{

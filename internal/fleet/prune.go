@@ -8,6 +8,9 @@ import (
 // keptFiles bounds the files that the core keeps for going back, and those of ended roll-outs, which it keeps for reading.
 const keptFiles = 10
 
+// fewPatterns is the length up to which a list of patterns takes too little space to be dropped.
+const fewPatterns = 4
+
 // pruned returns the list without the files and patterns that are of no more use. It spares the versions in use, which
 // edges have or can go back to. The rest of a roll-out stays, so that a master which was away cannot bring it back.
 //
@@ -33,7 +36,7 @@ func (all Rollouts) pruned(kept int, inUse map[Version]bool) Rollouts {
 		if !keepsText && !spared {
 			r.Text = ""
 		}
-		if !keepsEdges && !spared {
+		if !keepsEdges && !spared && len(r.Edges) > fewPatterns {
 			r.Edges = []string{}
 		}
 		left = append(left, r)

@@ -22,6 +22,12 @@ func TestReportsSurviveTheWire(t *testing.T) {
 		got.Figures != (Figures{Forwarding: "online", Backlog: 7, DeadLetters: 2, Undelivered: 9}) {
 		t.Errorf("from an older release: got %+v, %v", got, err)
 	}
+	for _, c := range []Config{{Remembers: true}, {Version: "1-abcd", Remembers: true, Decision: Decision{"3-ef01", 1e9}}, {Failed: "2-0000"}} {
+		managed := Report{Edge: "e", Figures: Figures{Forwarding: "online", Remote: Manage, Config: c}}
+		if got, err := ParseReport(managed.Append(nil)); err != nil || got != managed {
+			t.Errorf("got %+v, %v, want %+v", got, err, c)
+		}
+	}
 	extreme := Report{Edge: "e", Figures: Figures{Version: "my build\x1b" + strings.Repeat("9", 300), Backlog: math.MaxInt64, OldestAge: -time.Hour}}
 	got, err := ParseReport(extreme.Append(nil))
 	if err != nil || len(got.Version) != maxVersionBytes || !strings.HasPrefix(got.Version, "my_build_9") || got.Backlog != maxCount || got.OldestAge != 0 {

@@ -85,7 +85,7 @@ func TestOnlyItsOwnEdgesRaiseTheNumberOfARollout(t *testing.T) {
 func TestMergeKeepsStopsAndDroppedFiles(t *testing.T) {
 	var a, b Rollouts
 	for n := 40; n > 0; n-- {
-		a, b = append(a, applied(n, "shop-*")), append(b, applied(n, "shop-*"))
+		a, b = append(a, applied(n, "a,b,c,d,shop-*")), append(b, applied(n, "a,b,c,d,shop-*"))
 		if n > 25 {
 			stopped(b[len(b)-1])
 		}
@@ -99,7 +99,7 @@ func TestMergeKeepsStopsAndDroppedFiles(t *testing.T) {
 	if !reflect.DeepEqual(merged, b.Merge(a)) || !reflect.DeepEqual(merged, merged.Merge(a)) {
 		t.Error("the order of merges matters")
 	}
-	for n, want := range map[int]string{32: "{} 1", 31: " 0", 27: "{} 1", 16: "{} 1", 15: " 1", 6: " 1", 5: " 0", 2: "{} 1"} {
+	for n, want := range map[int]string{32: "{} 5", 31: " 0", 27: "{} 5", 16: "{} 5", 15: " 5", 6: " 5", 5: " 0", 2: "{} 5"} {
 		r := merged.get(numbered(n))
 		if got := fmt.Sprint(r.Text, " ", len(r.Edges)); got != want || r.Stopped() != (n > 25) {
 			t.Errorf("%d is %+v, want the text and the number of patterns %q", n, r, want)
@@ -136,6 +136,23 @@ func TestEachEdgeAtWhichARolloutHasFailedIsListed(t *testing.T) {
 		all.describe(&e)
 		if problems := e.configProblems(); len(problems) != want {
 			t.Errorf("after a failure of %q the problems are %v", numbered(failed), problems)
+		}
+	}
+}
+
+func TestAStoppedRolloutHasASeriesUntilItIsReplacedOrTakenBack(t *testing.T) {
+	failed := stopped(applied(1, "shop-*"))
+	for name, c := range map[string]struct {
+		all  Rollouts
+		want *Rollout
+	}{
+		"stopped":            {Rollouts{failed}, failed},
+		"replaced elsewhere": {Rollouts{applied(2, "shop-2"), failed}, failed},
+		"replaced":           {Rollouts{applied(2, "*"), failed}, nil},
+		"taken back":         {Rollouts{undo(2, 1), failed}, nil},
+	} {
+		if got := c.all.stoppedFor("shop-1"); got != c.want {
+			t.Errorf("%s: got %+v", name, got)
 		}
 	}
 }

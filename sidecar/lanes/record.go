@@ -8,6 +8,8 @@ const recordDecay = 0.95
 // A Record says how a lane has fared under its current rule. Unlike its State, it does not change between two attempts.
 type Record struct {
 	Forwarded, Parked int64
+	// Waiting is the backlog of the queues whose first message the upstream refuses.
+	Waiting int64
 	// Failing means that an attempt has failed since the last acknowledgement.
 	Failing bool
 

@@ -167,6 +167,9 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 			bytes, oldest := l.set.measure(shown.cursor, backlog)
 			s.Backlog, s.BacklogBytes, s.OldestAge = s.Backlog+backlog, s.BacklogBytes+bytes, max(s.OldestAge, oldest)
 		}
+		if slices.ContainsFunc(f.currentBlockers(), func(b *blocker) bool { return b.refused && !b.paused }) {
+			s.Record.Waiting += backlog
+		}
 		for _, due := range l.set.revived(l.upstream, f.queue) {
 			all, bytes, oldest := l.set.o.Streams.Backlog(f.queue, due.From)
 			n := due.To - due.From

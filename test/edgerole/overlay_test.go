@@ -115,7 +115,7 @@ func TestOverlayThatBreaksARouteUnderTrafficIsRolledBack(t *testing.T) {
 			s := startManaged(t, "sidecar.upstreams.down={kind: rocketmq, namesrv: ['10.0.0.1:1']}")
 			s.send("t", "before")
 			time.Sleep(time.Second)
-			s.begin(fleet.Rollout{Text: "sidecar.lanes: " + lanes})
+			s.begin(fleet.Rollout{Text: "sidecar.lanes: " + lanes, AllowDrop: true})
 			time.Sleep(10 * time.Second)
 			s.send("t", large)
 			wantText(t, s.await(), cause)
@@ -165,7 +165,7 @@ func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
 func TestFilterOnARelayedTopicMustBeAllowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startManaged(t, "sidecar.upstreams.out={kind: http, url: 'http://10.0.0.1:1'}", "sidecar.downlinks.d={upstream: core, from: commands}",
-			"sidecar.lanes=[{topics: ['*'], upstream: core}, {topics: [commands], upstream: out}]")
+			"sidecar.lanes=[{topics: [t, commands], upstream: core}, {topics: [commands], upstream: out}]")
 		s.core.admin.must(send(protocol.SendMessageV2, "commands", "waits"))
 		time.Sleep(time.Minute)
 		const lanes = "sidecar.lanes: [{topics: [t], upstream: core}, {topics: [commands], upstream: out, filter: '%s'}]"

@@ -153,6 +153,7 @@ type listedEdge struct {
 	ID, State string
 	Problems  []listedProblem
 	Refused   []refusedHost
+	Config    struct{ Version string }
 }
 
 // listing returns an edge's entry in the core's list.

@@ -22,6 +22,7 @@ var faults = []fault{
 	{"stop", restartable, 1, stop},
 	{"freeze", anySite, 1, freeze},
 	{"reload", anySite, 1, reload},
+	{"roll-out", anySite, 1, rollOut},
 	{"power cut", restartable, 2, cutPower},
 	{"site power cut", replicated, 1, cutSitePower},
 	{"dead host", core, 1, loseHost},

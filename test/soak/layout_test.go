@@ -43,8 +43,9 @@ broker:
   upstreams: {db: {url: "postgres://postgres@{database}/postgres", table: readings, timeout: {reloaded}}}
   routes: [{topics: [readings], upstream: db}]
 `
-	sidecarConfig = `reload: {watch: false}
+	sidecarConfig = `reload: {watch: false, window: 3s}
 sidecar:
+  remote: manage
   max_message: 16KiB
   default_queues: 2
   store: {segment: 128KiB, max_bytes: 2MiB}

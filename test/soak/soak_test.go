@@ -80,6 +80,7 @@ func TestSoak(t *testing.T) {
 	stopTraffic()
 	s.await("the last messages", func() error { return s.delivered(time.Now().Add(maxDelay)) })
 	s.must(s.inDatabase(time.Now()))
+	s.concludeRollouts()
 	s.await("a list of edges without problems", s.fleetHealthy)
 	for _, f := range flows {
 		if s.ledger.Acknowledged()[f.name] == 0 {

@@ -27,8 +27,9 @@ type status struct {
 }
 
 type upstreamStatus struct {
-	OldestAge time.Duration `json:"oldest_age_ns"`
-	Sender    struct{ Uncertain int64 }
+	OldestAge   time.Duration `json:"oldest_age_ns"`
+	DailyBudget int64         `json:"daily_budget"`
+	Sender      struct{ Uncertain int64 }
 }
 
 type replicaStatus struct {

@@ -83,7 +83,7 @@ func (b *baseline) failed(upstream, topic string) bool {
 	if !existed {
 		return b.vitals[health.UpstreamSubject(upstream)] != nil
 	}
-	return b.vitals[name] != nil || l.Record.Failing && l.Backlog > 0
+	return b.vitals[name] != nil || l.Record.Waiting > 0 || l.Record.Failing && l.Backlog > 0
 }
 
 func (t trial) takeBaseline(ctx context.Context) *baseline {
@@ -174,7 +174,17 @@ func (t trial) test(ctx context.Context) error {
 			found = failure
 		}
 	}
-	return found
+	if attemptLimit(found) == 1 {
+		return found
+	}
+	return cmp.Or(t.testRefusals(report), found)
+}
+
+// changesLane reports whether the overlay adds a lane, or changes what it does.
+func (t trial) changesLane(l status.Lane) bool {
+	oldRule, _ := t.oldSettings.LaneRule(l.Upstream, l.Topic)
+	nextRule, _ := t.nextSettings.LaneRule(l.Upstream, l.Topic)
+	return !reflect.DeepEqual(oldRule, nextRule)
 }
 
 // suspects returns the attempt limit of each subject whose failure the overlay may have caused: the sidecar, and the lanes
@@ -189,7 +199,7 @@ func (t trial) suspects(now reload.Vitals, report *status.Report) map[string]int
 		oldRule, routed := t.oldSettings.LaneRule(l.Upstream, l.Topic)
 		nextRule, _ := t.nextSettings.LaneRule(l.Upstream, l.Topic)
 		switch {
-		case reflect.DeepEqual(oldRule, nextRule):
+		case !t.changesLane(l):
 		case l.Backlog == 0 && l.State == lanes.Offline && !isOutage(now[name]): // it only shows the failure of another lane
 		case isDenial(now[name]):
 			// A right belongs to the topic's name at the upstream. Other lanes may show the denial of one.
@@ -269,12 +279,24 @@ func (t trial) testStreams(now *status.Report) error {
 // testDeadLetters returns an error if a changed lane has turned most of its messages into dead letters, and clearly more than before.
 func (t trial) testDeadLetters(now *status.Report) error {
 	for _, l := range now.Lanes {
-		oldRule, _ := t.oldSettings.LaneRule(l.Upstream, l.Topic)
-		nextRule, _ := t.nextSettings.LaneRule(l.Upstream, l.Topic)
 		is, was := l.Record, t.baseline.lanes[health.LaneSubject(l.Upstream, l.Topic)].Record
 		share := float64(is.Parked) / float64(max(is.Parked+is.Forwarded, 1))
-		if is.Parked > is.Forwarded && share > was.Rejected()+rejectionRise && !reflect.DeepEqual(oldRule, nextRule) {
+		if is.Parked > is.Forwarded && share > was.Rejected()+rejectionRise && t.changesLane(l) {
 			return fmt.Errorf("upstream %s has rejected most messages of %s (%d), which are dead letters now", l.Upstream, l.Topic, is.Parked)
+		}
+	}
+	return nil
+}
+
+// testRefusals returns an error if most messages of a changed lane wait behind refused ones. A lane can take longer than
+// the health window to find out whether those are at fault, and is online until then.
+func (t trial) testRefusals(now *status.Report) error {
+	for _, l := range now.Lanes {
+		was, existed := t.baseline.lanes[health.LaneSubject(l.Upstream, l.Topic)]
+		old := existed && (t.baseline.failed(l.Upstream, l.Topic) || was.Record.Rejected() > rejectionRise)
+		if l.Record.Waiting > 0 && l.Record.Waiting+l.Record.Parked > l.Record.Forwarded && !old && t.changesLane(l) {
+			err := fmt.Errorf("upstream %s refuses messages of %s, of which %d wait and may become dead letters; the edge's log has the response", l.Upstream, l.Topic, l.Record.Waiting)
+			return attemptError{err, attemptsAfterFailure}
 		}
 	}
 	return nil

@@ -80,7 +80,9 @@ func fullReport() *Report {
 func scrapeAllRoles(t *testing.T) map[string]*dto.MetricFamily {
 	response := httptest.NewRecorder()
 	synctest.Test(t, func(t *testing.T) {
-		edges := fleet.Open(fleet.Options{FS: segment.OS(), Path: filepath.Join(t.TempDir(), "edges.json"), Logger: slog.New(slog.DiscardHandler)})
+		path := filepath.Join(t.TempDir(), "edges.json")
+		fixture.WriteFile(t, path+".rollouts.json", `{"rollouts": [{"version": "1-abcd", "edges": ["*"], "stop": {"edge": "edge"}}]}`)
+		edges := fleet.Open(fleet.Options{FS: segment.OS(), Path: path, Logger: slog.New(slog.DiscardHandler)})
 		figures := fleet.Figures{Backlog: 1, OldestAge: time.Second, Undelivered: 2, Gaps: 1, DeadLetters: 1, Interval: time.Minute}
 		_ = edges.Report(fleet.Report{Edge: "edge", Figures: figures}, fleet.Peer{})
 		time.Sleep(time.Hour)
