@@ -70,6 +70,9 @@ func (all Rollouts) orderFor(edge string, has Config) (Order, *Rollout) {
 	if newest.Version.compare(by.Version) < 0 {
 		newest = by
 	}
-	order.Rollout, order.Decision = by.Version, Decision{newest.Version, newest.Time.Unix()}
+	order.Rollout = by.Version
+	if has.Remembers {
+		order.Decision = Decision{newest.Version, newest.Time.Unix()}
+	}
 	return order, by
 }

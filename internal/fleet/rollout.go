@@ -41,7 +41,7 @@ type Config struct {
 	Trial    Version `json:"trial,omitempty"`    // the roll-out whose health window is open
 	Failed   Version `json:"failed,omitempty"`   // the roll-out that it has last rejected or rolled back
 
-	// Remembers is false for an older release, which keeps no Decision.
+	// Remembers is false for an older release, which keeps no Decision, and rejects an order with a Decision or Retry.
 	Remembers bool     `json:"remembers,omitempty"`
 	Decision  Decision `json:"decision,omitzero"`
 }

@@ -104,9 +104,11 @@ func (f *modelFleet) serveEdge(_ context.Context, req *protocol.Command) (*proto
 	case e == nil:
 		return nil, errors.New("gone")
 	case json.Unmarshal(call.Body, &order) != nil, e.Trial != "", e.Version != order.From:
+	case !e.Remembers && (order.Retry || order.Decision != Decision{}):
+		f.t.Errorf("an older release would reject %+v", order)
 	case e.Remembers && order.To == order.From:
 		e.Decision, e.Failed = order.Decision, ""
-	case e.Failed != order.Rollout || e.Remembers && order.Retry:
+	case e.Failed != order.Rollout || order.Retry:
 		f.beginLocked(e, order, f.worksLocked(order.Text, call.Edge))
 	}
 	if e.cut {
