@@ -100,6 +100,10 @@ func admissionOf(now *edgeView, fingerprint string) *enroll.Identity {
 
 // admit returns the change that an admission makes. It is a join with a token for the id, which only this key has.
 func admit(now *edgeView, req *enroll.AdmissionRequest) (edgeChanges, error) {
+	req.Admit.Keeps = req.Applicant.Identity.Keeps
+	if !req.Applicant.Joining { // only a token changes the rights of an id
+		req.Admit.Keeps = enroll.Keeps{Send: true, Receive: true}
+	}
 	change, err := record(now, &enroll.Request{Identity: *req.Admit, Uses: 1, Named: true})
 	if len(change) == 0 {
 		return nil, err

@@ -35,7 +35,7 @@ func (a fleetAccess) rightsOf(edge string) *fleet.Rights {
 	if len(row.hosts()) == 0 {
 		return nil
 	}
-	host := row.Hosts[max(slices.IndexFunc(row.Hosts, func(e enrollment) bool { return !e.Revoked }), 0)]
+	host := row.currentHost()
 	var send []string
 	if host.Send != "" {
 		send = strings.Fields(host.Send)

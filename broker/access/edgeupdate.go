@@ -23,8 +23,7 @@ func (a fleetAccess) updateEdges(_ context.Context, conn *remoting.Conn, cmd *pr
 	}
 	result := fleet.Updated{Edges: map[string]*fleet.Rights{}}
 	if u.Preview {
-		send, receive := u.Topics(u.Edges[0])
-		result.Warnings = a.conflicts(newRole(a.Control, u.Edges[0], send, receive))
+		result.Warnings = a.preview(&u)
 		return protocol.NewJSONResponse(nil, &result)
 	}
 	var edges []string
@@ -70,14 +69,14 @@ func union(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-// inheritUpdates gives the row of an admitted host what updates have set for the edge that it was.
+// inheritUpdates gives the row of a host that is admitted under a new id what updates have set for the edge that it was.
 func inheritUpdates(row *edgeRow, now *edgeView, req *enroll.AdmissionRequest) {
-	if req.Applicant.Joining {
+	if req.Applicant.Joining || len(now.Get(req.Admit.Edge).hosts()) > 0 {
 		return
 	}
 	former := now.Get(req.Applicant.Identity.Edge).withoutHosts()
 	send, receive := req.Applicant.TopicsFor(req.Admit.Edge, former.Send.or(nil), former.Receive.or(nil))
-	row.Send, row.Rate = former.Send.replacedBy(send), cmp.Or(row.Rate, former.Rate)
+	row.Send, row.Rate = former.Send.replacedBy(send), former.Rate
 	row.Receive, row.Received = former.Receive.replacedBy(receive), union(row.Received, receive)
 }
 

@@ -30,7 +30,10 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 		return nil, verdict
 	}
 	next := enrollment{ID: id.Enrollment, Token: id.Token, Joined: id.Joined, Generation: id.Generation, Key: id.Key, Authority: id.Authority}
-	next.Receive = strings.Join(id.Receive, " ")
+	next.Receive, next.Keeps = strings.Join(id.Receive, " "), id.Keeps
+	if known != nil { // a gateway of an earlier release drops it from the certificates that it renews
+		next.Keeps = known.Keeps
+	}
 	if known == nil || !known.reserves() {
 		next.Send = strings.Join(id.Send, " ")
 	}
@@ -51,8 +54,8 @@ func record(now *edgeView, req *enroll.Request) (edgeChanges, error) {
 	}
 	changed := row.withoutHosts()
 	changed.Hosts = hosts
-	if !slices.ContainsFunc(row.hosts(), func(e enrollment) bool { return e.Token == id.Token }) { // a new token sets the topics
-		changed.Send, changed.Receive = nil, nil
+	if !slices.ContainsFunc(row.hosts(), func(e enrollment) bool { return e.Token == id.Token }) {
+		changed.applyToken(id.Keeps)
 	}
 	return edgeChanges{id.Edge: &changed}, nil
 }

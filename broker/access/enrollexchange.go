@@ -109,6 +109,7 @@ func mergeChanges(now *edgeView, rows edgeChanges) edgeChanges {
 		}
 		merged := mergeRows(old, row)
 		revokeReplaced(merged.Hosts)
+		merged.keepTopics()
 		if !sameRow(old, merged) {
 			change[name] = merged
 		}

@@ -29,6 +29,7 @@ type enrollment struct {
 	Authority  enroll.Fingerprint `json:"authority"`
 	Receive    string             `json:"receive,omitempty"` // Identity.Receive, with spaces between
 	Send       string             `json:"send,omitempty"`    // likewise; see reserves
+	Keeps      enroll.Keeps       `json:"keeps,omitzero"`
 	Revoked    bool               `json:"revoked,omitempty"`
 	// Shared marks one that a release after f62e4ff has renewed. Both hosts of such a pair use it, and no other.
 	Shared bool      `json:"shared,omitempty"`
@@ -134,6 +135,11 @@ func (r *edgeRow) hosts() []enrollment {
 		return nil
 	}
 	return r.Hosts
+}
+
+// currentHost returns the first host that is not revoked, or else the first of all. The row must have one.
+func (r *edgeRow) currentHost() enrollment {
+	return r.Hosts[max(slices.IndexFunc(r.Hosts, func(e enrollment) bool { return !e.Revoked }), 0)]
 }
 
 func (r *edgeRow) find(id *enroll.Identity) *enrollment {

@@ -31,8 +31,9 @@ func newEdgeAdmit(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "admit FINGERPRINT",
 		Short: "Let in a host that the core refuses",
-		Long: `Let in the host that has this fingerprint in 'sluice edge list', with the topics of its token or its edge.
-It connects at its next attempt, and nobody has to be at the edge.
+		Long: `Let in the host that has this fingerprint in 'sluice edge list'. It connects at its next attempt, and nobody has to be at the edge.
+An id that exists keeps its rights, unless the host's token was made with --send or --consume. A new id gets the rights of
+the host's token or its edge.
 
 A clone gets a new id, and so does a host whose id is that of a connected edge. A host that another has replaced is
 rescued: it may only deliver its messages, under the old id. Other hosts keep their ids. With --id, the host becomes
@@ -108,6 +109,10 @@ func (a *admission) decide(ctx context.Context, c *client.Client, applicant *enr
 		return nil, errors.Join(fmt.Errorf("cannot tell whether edge %s is connected", wanted), err)
 	case a.Evicts && standing.Live && a.yes.missing():
 		return nil, usagef("edge %s is connected, and would be evicted; choose another id, or confirm with --yes", wanted)
+	}
+	if applicant.Joining && id.Edge == wanted && standing.Taken {
+		preview := enroll.Update{Edges: []string{id.Edge}, Send: id.Send, Receive: id.Receive, Keeps: applicant.Identity.Keeps, Preview: true}
+		_, _ = updateEdges(ctx, c, &preview, a.yes.cmd.ErrOrStderr()) // one master's warnings are enough
 	}
 	return id, a.yes.confirm(fmt.Sprintf("The host at %s was refused: %s. Admit %s?", applicant.Address, applicant.Refusal.Detail, a))
 }

@@ -24,8 +24,9 @@ func newEdgeToken(s streams) *cobra.Command {
 		Long: `Print a secret token for 'sluice join'. It has the core's addresses and its authority's fingerprint.
 Run this on a core host, with the core's configuration; the core need not be running.
 
-A topic may end with *, and {edge} in it stands for the edge's id. A token with --id replaces an edge that has that id;
-the command warns if that edge is connected. 'sluice edge update' changes the topics after the join.`,
+A topic may end with *, and {edge} in it stands for the edge's id. A token with --id replaces the host that has that id.
+The id keeps its rights, except for a --send or --consume that you give. The command warns if that changes them, or if the
+host is connected. 'sluice edge update' changes the rights after the join.`,
 		Example: "  sluice edge token -c core.yaml --id plant-7\n  sluice edge token -c core.yaml --uses 500 --expires 720h --send 'readings,logs-*'",
 		Args:    cobra.NoArgs,
 	}
@@ -35,8 +36,8 @@ the command warns if that edge is connected. 'sluice edge update' changes the to
 	cmd.Flags().StringVar(&claims.Edge, "id", "", "the `ID` that the edge gets; default: any that is free")
 	cmd.Flags().IntVar(&claims.Uses, "uses", 1, "how many hosts may join with it")
 	durationVar(cmd, &lifetime, "expires", 24*time.Hour, "how long hosts may join with it")
-	cmd.Flags().StringSliceVar(&claims.Send, "send", []string{"*"}, "the `TOPICS` that the edges may send to")
-	cmd.Flags().StringSliceVar(&claims.Receive, "consume", []string{enroll.CommandTopic, enroll.CommandsOf + "{edge}"}, "the `TOPICS` that their downlinks may consume")
+	cmd.Flags().StringSliceVar(&claims.Send, "send", enroll.DefaultSend(), "the `TOPICS` that the edges may send to")
+	cmd.Flags().StringSliceVar(&claims.Receive, "consume", enroll.DefaultReceive(), "the `TOPICS` that their downlinks may consume")
 	addRightsAliases(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
@@ -55,6 +56,7 @@ the command warns if that edge is connected. 'sluice edge update' changes the to
 			return usagef("the configuration has no gateway.advertise, the address at which edges reach the core")
 		}
 		claims.Expires = time.Now().Add(lifetime).Unix()
+		claims.SendGiven, claims.ReceiveGiven = cmd.Flags().Changed("send"), cmd.Flags().Changed("consume")
 		token, err := authority.NewToken(claims)
 		if err != nil {
 			return usageError{err}
@@ -63,9 +65,8 @@ the command warns if that edge is connected. 'sluice edge update' changes the to
 		if err != nil || !sameFile(core.File, loader().File) { // a running process knows its own addresses best
 			core = node.ContactOf(c)
 		}
-		if warnOfToken(cmd, core, &claims) != nil && cmd.Flags().Changed("consume") {
-			cmd.PrintErrln("warning: cannot ask the core whether other edges may send to the topics of --consume. If those have commands, " +
-				"see 'sluice edge list --rights', and exclude them with: sluice edge update ID --send '*,!TOPIC'")
+		if announceToken(cmd, core, token) != nil {
+			warnOfUnannouncedToken(cmd, token)
 		}
 		return printOutcome(cmd, *asJSON, struct {
 			Token   string    `json:"token"`
@@ -75,8 +76,20 @@ the command warns if that edge is connected. 'sluice edge update' changes the to
 	return cmd
 }
 
-// warnOfToken prints what a join with a token would mean for other edges. It fails unless the core responds at once.
-func warnOfToken(cmd *cobra.Command, core node.Contact, claims *enroll.Claims) error {
+// warnOfUnannouncedToken prints what the core might have warned of.
+func warnOfUnannouncedToken(cmd *cobra.Command, token *enroll.Token) {
+	if token.Edge != "" && (token.SendGiven || token.ReceiveGiven) {
+		cmd.PrintErrf("warning: cannot ask the core whether edge %s exists; if it does, the topics that you have given replace its own\n", token.Edge)
+	}
+	if token.ReceiveGiven {
+		cmd.PrintErrln("warning: cannot ask the core whether other edges may send to the topics of --consume. If those have commands, " +
+			"see 'sluice edge list --rights', and exclude them with: sluice edge update ID --send '*,!TOPIC'")
+	}
+}
+
+// announceToken prints what a join with a token would mean for its id and for other edges. It fails unless the core
+// responds at once.
+func announceToken(cmd *cobra.Command, core node.Contact, token *enroll.Token) error {
 	c, err := client.New(client.Options{
 		NameServers: core.NameServers, Network: core.TLS.Network(nil), Signer: signature.NewSigner(core.Admin), Logger: slog.New(slog.DiscardHandler),
 	})
@@ -88,16 +101,18 @@ func warnOfToken(cmd *cobra.Command, core node.Contact, claims *enroll.Claims) e
 	ctx, cancel := context.WithTimeout(cmd.Context(), 2*time.Second)
 	defer cancel()
 	running.Go(func() { _ = c.Run(ctx) })
-	preview := enroll.Update{Edges: []string{cmp.Or(claims.Edge, enroll.AnyEdge)}, Send: claims.Send, Receive: claims.Receive, Preview: true}
+	preview := enroll.Update{
+		Edges: []string{cmp.Or(token.Edge, enroll.AnyEdge)}, Send: token.Send, Receive: token.Receive, Keeps: token.Keeps(), Preview: true,
+	}
 	var standing enroll.Standing
 	var asking sync.WaitGroup // either request may use up the time
-	if claims.Edge != "" {
-		asking.Go(func() { standing, _ = askStanding(ctx, c, enroll.AdmissionRequest{Edge: claims.Edge}) })
+	if token.Edge != "" {
+		asking.Go(func() { standing, _ = askStanding(ctx, c, enroll.AdmissionRequest{Edge: token.Edge}) })
 	}
 	_, err = updateEdges(ctx, c, &preview, cmd.ErrOrStderr())
 	asking.Wait()
 	if standing.Live {
-		cmd.PrintErrf("warning: edge %s is connected; a host that joins with this token replaces it, and the connected one is evicted\n", claims.Edge)
+		cmd.PrintErrf("warning: edge %s is connected; a host that joins with this token replaces it, and the connected one is evicted\n", token.Edge)
 	}
 	return err
 }

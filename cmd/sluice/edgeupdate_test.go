@@ -41,3 +41,31 @@ func TestEdgeUpdateChangesOnlyWhatItNames(t *testing.T) {
 		t.Errorf("the list is\n%s", out)
 	}
 }
+
+func TestReplacedHostKeepsTheRightsOfItsID(t *testing.T) {
+	core := filepath.Join(t.TempDir(), "core.yaml")
+	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
+	startInitializedCore(t, core)
+	join := func(token, edge string) result {
+		return call(t, nil, "join", token, "--id", edge, "-c", filepath.Join(t.TempDir(), "edge.yaml"))
+	}
+	wantRights := func(pattern string) {
+		t.Helper()
+		if out := call(t, nil, "edge", "list", "--rights", "-c", core).out; !regexp.MustCompile(pattern).MatchString(out) {
+			t.Errorf("the list is\n%s", out)
+		}
+	}
+	join(tokenOf(t, core, "--id", "a", "--send", "sales", "--consume", "prices"), "a").want(t, exitOK)
+	join(tokenOf(t, core, "--id", "a"), "a").want(t, exitOK)
+	wantRights(`a +sales +prices `)
+
+	widening := call(t, nil, "edge", "token", "--id", "a", "--topics", "*", "-c", core)
+	widening.want(t, exitOK, "from --send 'sales' to --send '*'")
+	join(widening.out, "a").want(t, exitOK)
+	wantRights(`a +\* +prices `)
+
+	join(tokenOf(t, core, "--uses", "9", "--send", "logs"), "a").want(t, exitFailure, "is taken")
+	fingerprint := regexp.MustCompile(`[0-9a-f]{24}`).FindString(call(t, nil, "edge", "list", "-c", core).out)
+	call(t, nil, "edge", "admit", fingerprint, "--id", "a", "--yes", "-c", core).want(t, exitOK, "from --send '*' to --send 'logs'")
+	wantRights(`a +logs +prices `)
+}

@@ -64,7 +64,7 @@ func TestAnUpdateMendsWhatTheListShows(t *testing.T) {
 	})
 }
 
-func TestOnlyANewTokenResetsAnUpdate(t *testing.T) {
+func TestOnlyATokenWithTopicsResetsAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, id := startCore(t), identity("a")
 		c.enroll(id)

@@ -19,6 +19,7 @@ type Identity struct {
 	// Send and Receive are the topics of its messages and of its downlinks: names, or prefixes that end with *.
 	Send    []string `json:"send,omitempty"`
 	Receive []string `json:"receive,omitempty"`
+	Keeps   Keeps    `json:"keeps,omitzero"`
 	// Rescues is the edge whose replaced disk this host has. It forwards under that id, and is Edge in all else.
 	// It receives nothing; Receive only keeps it from sending commands.
 	Rescues string `json:"rescues,omitempty"`

@@ -113,7 +113,7 @@ func (a *Authority) join(app Application, key ed25519.PublicKey, now time.Time) 
 		return nil, JoinDenied.Refusef("the token is for edge %s, not %s", t.Edge, app.Edge)
 	}
 	return &Request{Uses: t.Uses, Named: t.Edge != "", Expired: t.expired(now), Former: app.Former, Identity: Identity{
-		Edge: app.Edge, Send: topicsOf(t.Send, app.Edge), Receive: topicsOf(t.Receive, app.Edge),
+		Edge: app.Edge, Send: topicsOf(t.Send, app.Edge), Receive: topicsOf(t.Receive, app.Edge), Keeps: t.Keeps(),
 		Enrollment: shortID(string(fingerprintOf(key))), Token: t.ID(), Joined: now.UnixMilli(),
 	}}, nil
 }

@@ -41,6 +41,9 @@ type Claims struct {
 	Expires   int64    `json:"e"` // Unix seconds
 	Send      []string `json:"s,omitempty"`
 	Receive   []string `json:"r,omitempty"`
+	// SendGiven and ReceiveGiven mark the lists that a flag has set; see Keeps.
+	SendGiven    bool `json:"sg,omitempty"`
+	ReceiveGiven bool `json:"rg,omitempty"`
 
 	// Authority.NewToken sets these.
 	Authority Fingerprint `json:"f"`

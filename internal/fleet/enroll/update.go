@@ -20,7 +20,8 @@ type Update struct {
 	Receive []string `json:"receive,omitzero"`
 	Rate    *int64   `json:"rate,omitempty"` // bytes per second; 0 removes the limit
 	// Preview changes nothing, and asks for the warnings about a token with these topics. Edges has its id.
-	Preview bool `json:"preview,omitempty"`
+	Preview bool  `json:"preview,omitempty"`
+	Keeps   Keeps `json:"keeps,omitzero"` // of that token
 }
 
 // Check returns why an update is invalid.
@@ -31,6 +32,9 @@ func (u *Update) Check() error {
 	}
 	if len(strings.Join(topics, ",")) > maxTokenSize {
 		return fmt.Errorf("an edge's topics have at most %d bytes; use prefixes such as plant-* for many", maxTokenSize)
+	}
+	if u.Preview { // an applicant's topics have its id filled in, which may have dots
+		return nil
 	}
 	for i := range topics {
 		topics[i] = strings.TrimPrefix(topics[i], Except)
