@@ -43,8 +43,9 @@ func limiterOf(table *fleet.Table, c *remoting.Conn) *fleet.Limiter {
 
 // edgeHandlers serve requests 7304 to 7306 (docs/reference/protocol.md, "Edge reports").
 type edgeHandlers struct {
-	table *fleet.Table
-	spool *spool.Spool // nil where only the codes of the routes are needed
+	table  *fleet.Table
+	spool  *spool.Spool // nil where only the codes of the routes are needed
+	access *access.Control
 }
 
 func (h edgeHandlers) routes() remoting.Table {
@@ -79,9 +80,12 @@ func (h edgeHandlers) list(_ context.Context, _ *remoting.Conn, req *protocol.Co
 	return protocol.NewJSONResponse(nil, new(fleet.PageAfter(h.table.List(), string(after))))
 }
 
-func (h edgeHandlers) forget(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (h edgeHandlers) forget(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	id, _ := req.Fields.Get(fleet.FieldEdge)
 	found, err := h.table.Forget(string(id))
+	if found { // it has left the list even if that is not saved yet
+		h.access.RecordRequest(c, req, "edge forgotten", string(id), "")
+	}
 	if err != nil {
 		return nil, storeError(err)
 	}

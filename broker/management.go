@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -86,5 +87,13 @@ func (h managementHandlers) start(ctx context.Context, c *remoting.Conn, req *pr
 	if err != nil {
 		return nil, err
 	}
+	action, detail := "roll-out started", fmt.Sprintf("edges %s", started.Edges)
+	if started.Undoes != "" {
+		action, detail = "roll-out taken back", fmt.Sprintf("undoes %s, %s", started.Undoes, detail)
+	}
+	if started.AllowDrop {
+		detail = "may drop messages, " + detail
+	}
+	h.access.RecordRequest(c, req, action, string(started.Version), detail)
 	return protocol.NewJSONResponse(nil, started)
 }

@@ -152,7 +152,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		table[protocol.ListCommands] = remoting.Route{Handler: p.commands.Serve, Limit: maxEdgeCalls}
 		announced.edges = p.lander.edges
 		maps.Copy(table, p.lander.routes())
-		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool}.routes())
+		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool, p.access}.routes())
 		maps.Copy(table, managementHandlers{p.lander.edges, p.access}.routes())
 		maps.Copy(table, p.access.EnrollmentRoutes())
 		table[protocol.EnrollEdge] = p.expected.watchJoins(table[protocol.EnrollEdge])

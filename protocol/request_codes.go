@@ -179,6 +179,7 @@ const (
 	ListCommands                         RequestCode = 7320
 	PutMessages                          RequestCode = 7321
 	ReadMessages                         RequestCode = 7322
+	ListAudit                            RequestCode = 7323
 	PopMessage                           RequestCode = 200050
 	AckMessage                           RequestCode = 200051
 	PeekMessage                          RequestCode = 200052
@@ -357,6 +358,7 @@ var requestNames = map[RequestCode]string{
 	ListCommands:                         "SLUICE_LIST_COMMANDS",
 	PutMessages:                          "SLUICE_PUT_MESSAGES",
 	ReadMessages:                         "SLUICE_READ_MESSAGES",
+	ListAudit:                            "SLUICE_LIST_AUDIT",
 	PopMessage:                           "POP_MESSAGE",
 	AckMessage:                           "ACK_MESSAGE",
 	PeekMessage:                          "PEEK_MESSAGE",

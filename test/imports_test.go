@@ -41,7 +41,7 @@ var neighbours = map[string][]string{
 	"cmd/embedded":                        {"configs", "cmd/internal/node"},
 	"sluicetest":                          {"cmd/embedded"},
 	"cmd/internal/demo":                   {"cmd/internal/node"},
-	"cmd/internal/clusteradmin":           {"broker/retry", "client/admin", "internal/rocketmq/query"},
+	"cmd/internal/clusteradmin":           {"broker/retry", "client/admin", "internal/fleet", "internal/rocketmq/query"},
 	"cmd/internal/node":                   {"configs", "cmd/internal/agent", "cmd/internal/certs", "reload"},
 	"cmd/internal/agent":                  {"configs", "reload"},
 	"cmd/internal/certs":                  {"configs"},

@@ -30,6 +30,7 @@ func (c *Control) Routes() remoting.Table {
 		protocol.AuthDeleteACL:  {Handler: handler.WithHeader(c.deleteRules), Limit: limit},
 		protocol.AuthGetACL:     {Handler: handler.WithHeader(c.rules), Limit: limit},
 		protocol.AuthListACL:    {Handler: handler.WithHeader(c.listRules), Limit: limit},
+		protocol.ListAudit:      {Handler: c.listAudit, Limit: 4},
 		protocol.DeclareClient:  {Handler: c.clientDeclared, Inline: true},
 
 		protocol.ExchangeEnrollments: {Handler: sharedTable{c}.exchange, Limit: 1024}, // each gateway keeps some waiting
@@ -223,7 +224,7 @@ func (c *Control) listRules(_ context.Context, _ *remoting.Conn, _ *protocol.Com
 }
 
 // change puts what edit returns in the place of a user, nil for none, and answers when that is
-// durable. What was done, and who asked, goes to the log.
+// durable. What was done, and who asked, goes to the audit log.
 func (c *Control) change(conn *remoting.Conn, req *protocol.Command, done, name string, edit func(*view) (*user, error)) (*protocol.Command, error) {
 	c.configuring.RLock()
 	defer c.configuring.RUnlock()
@@ -232,6 +233,7 @@ func (c *Control) change(conn *remoting.Conn, req *protocol.Command, done, name 
 		return nil, errReadOnly
 	}
 	var warned warnings
+	var before, after *user
 	err := table.Change(func(now *view) (changes, error) {
 		u, err := edit(now)
 		if err != nil {
@@ -244,14 +246,16 @@ func (c *Control) change(conn *remoting.Conn, req *protocol.Command, done, name 
 		if c.now.Load().Authentication && !hasSuper(now, change) {
 			return nil, refuse("%s is the last super user; make another one first", name)
 		}
-		warned = userWarnings(c.now.Load().Settings, now.Get(name), u)
+		before, after = now.Get(name), u
+		warned = userWarnings(c.now.Load().Settings, before, after)
 		return change, nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	by, _ := req.Fields.Get(signature.AccessKey)
-	c.o.Logger.Info(done, "user", name, "by", string(by), "from", conn.RemoteAddr())
+	if before != nil || after != nil {
+		c.RecordRequest(conn, req, done, name, userChanges(before, after))
+	}
 	return protocol.NewResponse(protocol.Success, warned.remark(), nil, nil), nil
 }
 
@@ -259,12 +263,17 @@ func (c *Control) change(conn *remoting.Conn, req *protocol.Command, done, name 
 // user. Where nobody has to sign, everybody who gets here does.
 func (c *Control) asSuper(conn *remoting.Conn, req *protocol.Command) bool {
 	now := c.now.Load()
-	if !now.Authentication && (now.UnsignedRemoteOperators || IsNear(conn.RemoteAddr().Addr(), conn.LocalAddr().Addr())) {
+	if now.servesUnsigned(conn) {
 		return true
 	}
 	name, _ := req.Fields.Get(signature.AccessKey)
 	u := now.users.GetBytes(name)
 	return u != nil && u.super
+}
+
+// servesUnsigned reports whether operators' requests on a connection are served without a check of their signatures.
+func (s *Settings) servesUnsigned(conn *remoting.Conn) bool {
+	return !s.Authentication && (s.UnsignedRemoteOperators || IsNear(conn.RemoteAddr().Addr(), conn.LocalAddr().Addr()))
 }
 
 // maySeeKeys is asSuper for who wants to know secret keys. Where other hosts are served

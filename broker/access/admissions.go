@@ -60,10 +60,15 @@ func (a admissions) serve(ctx context.Context, conn *remoting.Conn, cmd *protoco
 		}
 		return protocol.NewJSONResponse(nil, standing)
 	case req.Applicant != nil && req.Admit != nil:
-		if err := a.control.changeEdge(req.Admit.Edge, func(now *edgeView) (edgeChanges, error) { return admit(now, &req) }); err != nil {
+		edge, table := req.Admit.Edge, fleetAccess{a.control}
+		before := table.rightsOf(edge)
+		changed, err := table.tryChangeEdge(edge, func(now *edgeView) (edgeChanges, error) { return admit(now, &req) })
+		if err != nil {
 			return nil, err
 		}
-		a.control.o.Logger.Info("edge admitted", "edge", req.Admit.Edge, "fingerprint", req.Fingerprint, "from", conn.RemoteAddr())
+		if changed {
+			table.RecordRequest(conn, cmd, "edge admitted", edge, "key "+req.Fingerprint+"; "+table.rightsChange(edge, before))
+		}
 	}
 	now := a.control.edges.Load().View()
 	admitted := admissionOf(now, req.Fingerprint)

@@ -72,6 +72,7 @@ type Control struct {
 	o       Options
 	cluster []byte
 	users   atomic.Pointer[userTable] // replaced under configuring
+	audit   atomic.Pointer[auditLog]  // nil while the users are read-only
 	replica replicaFiles
 	pace    *rate.Limiter // of lines about refusals
 	held    atomic.Int64  // refusals that no line told of
@@ -127,6 +128,11 @@ func Open(dir string, o Options) (*Control, error) {
 	if err != nil {
 		return nil, err
 	}
+	audit, err := openAuditLog(c.o.FS, dir, c.o.Logger)
+	if err != nil {
+		return nil, err
+	}
+	c.audit.Store(audit)
 	c.users.Store(table)
 	c.useEdges(edges)
 	return c, c.Configure(o.Settings)
@@ -209,13 +215,23 @@ func (c *Control) putInForce(s Settings) {
 
 // addSupers saves the super users of s in a writable table.
 func (c *Control) addSupers(table *userTable, s Settings) error {
-	return table.Change(func(now *view) (changes, error) {
+	var entries []fleet.AuditEntry
+	err := table.Change(func(now *view) (changes, error) {
 		change, err := c.configuredSupers(now, s)
-		for name := range change {
-			c.o.Logger.Info("user taken from the configuration", "user", name)
+		for name, u := range change {
+			entries = append(entries, fleet.AuditEntry{
+				User: configurationUser, Action: "user taken from the configuration", Object: name, Detail: userChanges(now.Get(name), u),
+			})
 		}
 		return change, err
 	})
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		c.Record(e)
+	}
+	return nil
 }
 
 // configuredSupers returns the users that s adds or changes.
@@ -301,6 +317,9 @@ func (c *Control) replace(edit func(now state) state) {
 
 // Settle leaves the table in its file alone; for the end of a process.
 func (c *Control) Settle() error {
+	if log := c.audit.Load(); log != nil {
+		_ = log.saver.Flush() // the saver logs a failure, and the process's log has the entries
+	}
 	if table := c.users.Load(); !table.readOnly() {
 		return errors.Join(table.Settle(), c.edges.Load().Settle())
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -23,6 +24,9 @@ func (a fleetAccess) updateEdges(_ context.Context, conn *remoting.Conn, cmd *pr
 	}
 	result := fleet.Updated{Edges: map[string]*fleet.Rights{}}
 	if u.Preview {
+		if u.Token != nil {
+			a.RecordRequest(conn, cmd, "token created", u.Token.ID, tokenTerms(&u))
+		}
 		result.Warnings = a.preview(&u)
 		return protocol.NewJSONResponse(nil, &result)
 	}
@@ -41,7 +45,9 @@ func (a fleetAccess) updateEdges(_ context.Context, conn *remoting.Conn, cmd *pr
 	if len(edges) > 0 && (u.Send != nil || u.Receive != nil) { // one edge stands for all that got these topics
 		result.Warnings = a.conflicts(a.listedRole(edges[0]))
 	}
-	a.o.Logger.Info("edges updated", "edges", len(edges), "update", string(cmd.Body), "from", conn.RemoteAddr())
+	if len(edges) > 0 {
+		a.RecordRequest(conn, cmd, "edges updated", strings.Join(u.Edges, ","), fmt.Sprintf("matches %d%s", len(edges), updateTerms(u)))
+	}
 	return protocol.NewJSONResponse(nil, &result)
 }
 

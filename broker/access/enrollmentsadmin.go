@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
@@ -49,7 +50,7 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 	if req.Check {
 		err = checkIns{c}.explainDenial(ctx, &req, c.checkEnrollment(ctx, &req))
 	} else {
-		err = c.changeEdge(id.Edge, func(now *edgeView) (edgeChanges, error) { return record(now, &req) })
+		err = c.recordCertificate(&req)
 	}
 	switch {
 	case enroll.ReasonOf(err) != "":
@@ -57,12 +58,22 @@ func (c *Control) enrollEdge(ctx context.Context, _ *remoting.Conn, cmd *protoco
 	case err != nil:
 		return nil, err
 	case req.Uses > 0 && !req.Check:
-		c.o.Logger.Info("edge joined", "edge", id.Edge)
 		if list := c.edgeList.Load(); list != nil {
 			list.Accept(id.Key, id.Edge)
 		}
 	}
 	return handler.Success(), nil
+}
+
+// recordCertificate saves a join or a renewal. The user of a join is its token, whose maker has an entry of its own.
+func (c *Control) recordCertificate(req *enroll.Request) error {
+	id, a := &req.Identity, fleetAccess{c}
+	before := a.rightsOf(id.Edge)
+	changed, err := c.tryChangeEdge(id.Edge, func(now *edgeView) (edgeChanges, error) { return record(now, req) })
+	if changed && req.Uses > 0 {
+		c.Record(fleet.AuditEntry{User: "(token " + id.Token + ")", Action: "edge joined", Object: id.Edge, Detail: a.rightsChange(id.Edge, before)})
+	}
+	return err
 }
 
 func (c *Control) checkEnrollment(ctx context.Context, req *enroll.Request) error {
@@ -84,31 +95,39 @@ func (c *Control) revokeEdge(_ context.Context, conn *remoting.Conn, cmd *protoc
 	}
 	result := enroll.Revoked{Shared: true}
 	for _, r := range withRescues(c.edges.Load().View(), r) {
-		err := c.changeEdge(r.Edge, func(now *edgeView) (edgeChanges, error) {
+		changed, err := c.tryChangeEdge(r.Edge, func(now *edgeView) (edgeChanges, error) {
 			change := revoke(now, r)
 			result.Found = result.Found || len(change) > 0
 			return change, nil
 		})
-		if err != nil {
+		switch {
+		case err != nil:
 			return nil, err
+		case changed && r.Token != "":
+			c.RecordRequest(conn, cmd, "token revoked", r.Token, "")
+		case changed:
+			c.RecordRequest(conn, cmd, "edge revoked", r.Edge, "")
 		}
-	}
-	if result.Found {
-		c.o.Logger.Info("revoked", "edge", r.Edge, "token", r.Token, "from", conn.RemoteAddr())
 	}
 	return protocol.NewJSONResponse(nil, &result)
 }
 
 // changeEdge returns when a change is durable, and the edge has no connection that it ends.
 func (c *Control) changeEdge(edge string, edit func(*edgeView) (edgeChanges, error)) error {
+	_, err := c.tryChangeEdge(edge, edit)
+	return err
+}
+
+// tryChangeEdge is changeEdge, and also reports whether a row has changed.
+func (c *Control) tryChangeEdge(edge string, edit func(*edgeView) (edgeChanges, error)) (changed bool, err error) {
 	c.configuring.RLock()
 	defer c.configuring.RUnlock()
 	table := c.edges.Load()
 	if table.readOnly {
-		return errReadOnly
+		return false, errReadOnly
 	}
 	defer c.disconnect(edge)
-	return table.Change(func(now *edgeView) (edgeChanges, error) {
+	err = table.Change(func(now *edgeView) (edgeChanges, error) {
 		change, err := edit(now)
 		for name, row := range change {
 			old := now.Get(name)
@@ -117,8 +136,10 @@ func (c *Control) changeEdge(edge string, edit func(*edgeView) (edgeChanges, err
 				delete(change, name)
 			}
 		}
+		changed = len(change) > 0
 		return change, err
 	})
+	return changed && err == nil, err
 }
 
 func (c *Control) listOutdatedEdges(_ context.Context, _ *remoting.Conn, cmd *protocol.Command) (*protocol.Command, error) {

@@ -31,6 +31,7 @@ func NewReplicated(dir, formerDir string, o Options) (*Control, error) {
 func (c *Control) Follow() error {
 	c.configuring.Lock()
 	defer c.configuring.Unlock()
+	c.audit.Store(nil)
 	users, err := c.read(c.replica.dir)
 	if users == nil && err == nil {
 		users, err = c.readFormer()
@@ -58,6 +59,11 @@ func (c *Control) Lead(fsys segment.FS) error {
 			return fmt.Errorf("cannot copy the users of %s into the replicated store: %w", c.replica.formerDir, err)
 		}
 	}
+	audit, err := openAuditLog(fsys, c.replica.dir, c.o.Logger)
+	if err != nil {
+		return err
+	}
+	c.audit.Store(audit)
 	settings := c.now.Load().Settings
 	if err := c.addSupers(table, settings); err != nil {
 		return err

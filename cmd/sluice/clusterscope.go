@@ -38,11 +38,15 @@ func addGroupScope(cmd *cobra.Command, s streams) *clusterScope {
 func addAccessScope(cmd *cobra.Command, s streams) *clusterScope {
 	scope := addClusterScope(cmd, s)
 	cmd.Flags().BoolVar(&scope.selection.NameServers, "with-namesrv", false, "use the name servers as well as the masters")
-	cmd.Flags().StringSliceVar(&scope.selection.Addresses, "server", nil,
-		"use only the broker, name server, controller or sidecar at `ADDR` (repeatable)")
-	cmd.MarkFlagsMutuallyExclusive("server", "cluster")
+	scope.addServerFlag()
 	cmd.MarkFlagsMutuallyExclusive("server", "with-namesrv")
 	return scope
+}
+
+func (c *clusterScope) addServerFlag() {
+	c.cmd.Flags().StringSliceVar(&c.selection.Addresses, "server", nil,
+		"use only the broker, name server, controller or sidecar at `ADDR` (repeatable)")
+	c.cmd.MarkFlagsMutuallyExclusive("server", "cluster")
 }
 
 // run calls f with the selected servers.

@@ -78,6 +78,7 @@ host is connected. 'sluice edge update' changes the rights after the join.`,
 
 // warnOfUnannouncedToken prints what the core might have warned of.
 func warnOfUnannouncedToken(cmd *cobra.Command, token *enroll.Token) {
+	cmd.PrintErrln("warning: cannot reach the core, so 'sluice audit' may show only the joins with this token, and not who has made it")
 	if token.Edge != "" && (token.SendGiven || token.ReceiveGiven) {
 		cmd.PrintErrf("warning: cannot ask the core whether edge %s exists; if it does, the topics that you have given replace its own\n", token.Edge)
 	}
@@ -87,8 +88,8 @@ func warnOfUnannouncedToken(cmd *cobra.Command, token *enroll.Token) {
 	}
 }
 
-// announceToken prints what a join with a token would mean for its id and for other edges. It fails unless the core
-// responds at once.
+// announceToken has the core record a new token, and prints what a join with it would mean for its id and for other
+// edges. It fails unless the core responds at once.
 func announceToken(cmd *cobra.Command, core node.Contact, token *enroll.Token) error {
 	c, err := client.New(client.Options{
 		NameServers: core.NameServers, Network: core.TLS.Network(nil), Signer: signature.NewSigner(core.Admin), Logger: slog.New(slog.DiscardHandler),
@@ -103,6 +104,7 @@ func announceToken(cmd *cobra.Command, core node.Contact, token *enroll.Token) e
 	running.Go(func() { _ = c.Run(ctx) })
 	preview := enroll.Update{
 		Edges: []string{cmp.Or(token.Edge, enroll.AnyEdge)}, Send: token.Send, Receive: token.Receive, Keeps: token.Keeps(), Preview: true,
+		Token: &enroll.TokenSummary{ID: token.ID(), Uses: token.Uses, Expires: token.Expires},
 	}
 	var standing enroll.Standing
 	var asking sync.WaitGroup // either request may use up the time

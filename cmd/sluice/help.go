@@ -16,7 +16,7 @@ var helpSections = []struct {
 }{
 	{"Run and configure:", []string{"run", "init", "join", "status", "config", "reload", "demo"}},
 	{"Messages:", []string{"send", "consume", "query"}},
-	{"Cluster:", []string{"topic", "route", "group", "cluster", "edge", "authority", "user", "acl"}},
+	{"Cluster:", []string{"topic", "route", "group", "cluster", "edge", "authority", "user", "acl", "audit"}},
 	{sidecarSection, []string{"upstream", "dlq", "gaps", "reconcile", "simulate"}},
 	{"Replication:", []string{"replica", "controller"}},
 	{"Tools:", []string{"spool", "bench", "completion", "version"}},

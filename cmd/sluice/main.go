@@ -137,7 +137,7 @@ Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`
 	root.SetErr(escapedIfTerminal(s.err))
 	root.AddCommand(newRun(s), newReload(), newSend(s), newConsume(s), newTopic(s), newRoute(s), newQuery(s), newGaps(), newSpool(s), newSimulate(s), newConfig(s), newVersion())
 	root.AddCommand(newStatus(s), newDLQ(s), newReconcile(), newUpstream(s), newReplica(s), newController(s), newDemo(s), newBench())
-	root.AddCommand(newEdge(s), newGroup(s), newCluster(s), newUser(s), newACL(s))
+	root.AddCommand(newEdge(s), newGroup(s), newCluster(s), newUser(s), newACL(s), newAudit(s))
 	join := newJoin(s)
 	acceptEdgeFlag(join)
 	root.AddCommand(newInit(s), join, newAuthority(s), newCompletion())

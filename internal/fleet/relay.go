@@ -24,7 +24,7 @@ func (t *Table) Call(ctx context.Context, c Call) (Response, error) {
 		r, err = t.callThroughPeers(ctx, c, r)
 	}
 	if c.Needs() == Manage && r.Status != statusOffline {
-		c.Audit(t.o.Logger).Info("change requested at an edge", "status", r.Status, "err", err)
+		t.recordCall(&c, r.Status, err)
 	}
 	return r, err
 }

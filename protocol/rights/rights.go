@@ -283,4 +283,5 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.AuthDeleteACL:  from(Operators, cluster(Update)),
 	protocol.AuthGetACL:     from(Operators, cluster(Get)),
 	protocol.AuthListACL:    from(Operators, cluster(Get)),
+	protocol.ListAudit:      from(Operators, cluster(Get)),
 }

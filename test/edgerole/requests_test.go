@@ -95,7 +95,7 @@ var otherRequests = []protocol.RequestCode{
 	protocol.UpdateAndGetGroupForbidden, protocol.SetMessageRequestMode, protocol.ListEdges, protocol.ForgetEdge, protocol.EnrollEdge,
 	protocol.RevokeEdge, protocol.ListOutdatedEdges, protocol.AuthCreateUser, protocol.AuthUpdateUser, protocol.AuthDeleteUser,
 	protocol.AuthGetUser, protocol.AuthListUser, protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
-	protocol.AuthGetACL, protocol.AuthListACL, protocol.UpdateEdges,
+	protocol.AuthGetACL, protocol.AuthListACL, protocol.UpdateEdges, protocol.ListAudit,
 	protocol.InspectEdge, protocol.ManageEdge, protocol.ListRollouts, protocol.StartRollout, protocol.ListCommands, protocol.PutMessages, protocol.ReadMessages,
 }
 

@@ -1,5 +1,5 @@
 // Package clusteradmin manages consumer groups, dead letters, users and access rules on all brokers of a
-// cluster. It uses only requests that both Sluice's and Apache's servers serve.
+// cluster. Except for Audit, it uses only requests that both Sluice's and Apache's servers serve.
 //
 // An operation continues when a server fails. It returns the results of the other servers together with an
 // error that names each failed one. Result types are printed as JSON, so their field names must stay.

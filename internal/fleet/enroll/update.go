@@ -22,6 +22,15 @@ type Update struct {
 	// Preview changes nothing, and asks for the warnings about a token with these topics. Edges has its id.
 	Preview bool  `json:"preview,omitempty"`
 	Keeps   Keeps `json:"keeps,omitzero"` // of that token
+	// Token is set in the preview of a token that has just been made, which the master records in its audit log.
+	Token *TokenSummary `json:"token,omitempty"`
+}
+
+// A TokenSummary describes a token without revealing it.
+type TokenSummary struct {
+	ID      string `json:"id"`
+	Uses    int    `json:"uses"`
+	Expires int64  `json:"expires"` // Unix seconds
 }
 
 // Check returns why an update is invalid.

@@ -87,6 +87,7 @@ var specs = []Spec{
 	{Name: "config/consumerOrderInfo.json", Class: Replicated, Policy: Report, Effect: "ordered pops may deliver messages again", Fix: duplicates},
 	{Name: "config/delayMigration.json", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
 	{Name: "config/delayOffset.json", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
+	{Name: "config/edges.json.audit.json", Class: Replicated, Policy: Report, Effect: "'sluice audit' may lack changes", Fix: "Search the log for them"},
 	{Name: "config/edges.json.rollouts.json", Class: Replicated, Policy: Report, Effect: "edges that return or join may get an older configuration", Fix: "Check 'sluice edge rollouts'"},
 	{Name: "config/edges.json", Class: Replicated},
 	{Name: "config/enrollments.json.identity.json", Class: Replicated, Policy: Report, Private: true, Effect: "the pair may have to join again", Fix: "Check its status"},

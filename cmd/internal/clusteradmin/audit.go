@@ -1,0 +1,54 @@
+package clusteradmin
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/protocol"
+)
+
+// An AuditEntry is an entry of one server's audit log.
+type AuditEntry struct {
+	fleet.AuditEntry
+	Server string `json:"server"`
+}
+
+// Audit returns the audit logs of the servers, oldest entry first. Only Sluice's servers have one.
+func (a *Admin) Audit(ctx context.Context) (all []AuditEntry, err error) {
+	logs, err := collect(a.servers, func(s server) ([]AuditEntry, error) { return s.audit(ctx) })
+	seen := map[fleet.AuditEntry]bool{} // the roles of one process share a log
+	for _, e := range slices.Concat(logs...) {
+		if !seen[e.AuditEntry] {
+			seen[e.AuditEntry] = true
+			all = append(all, e)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b AuditEntry) int { return a.Time.Compare(b.Time) })
+	return all, err
+}
+
+func (s server) audit(ctx context.Context) ([]AuditEntry, error) {
+	if s.addr == "" {
+		return nil, s.failed(errNoMaster)
+	}
+	call := fleet.Caller(func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
+		return s.client.Call(ctx, s.addr, req)
+	})
+	var log struct {
+		Entries []AuditEntry `json:"entries"`
+	}
+	err := call.Decode(ctx, protocol.NewRequest(protocol.ListAudit, nil, nil), &log)
+	switch {
+	case s.nameServer && (errors.Is(err, fleet.ErrUnsupported) || strings.Contains(errorText(err), readOnlyRemark)):
+		return nil, nil
+	case errors.Is(err, fleet.ErrUnsupported):
+		err = errors.New("it keeps no audit log; it is Apache's, or an earlier release of Sluice")
+	}
+	for i := range log.Entries {
+		log.Entries[i].Server = s.name
+	}
+	return log.Entries, s.failed(err)
+}
