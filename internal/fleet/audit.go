@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 )
 
@@ -33,7 +34,8 @@ func (t *Table) recordCall(c *Call, status int, err error) {
 	if err != nil {
 		outcome = "no result"
 	}
-	t.o.Record(AuditEntry{User: c.User, Action: "change requested at an edge", Object: c.Edge, Detail: fmt.Sprintf("%.200s %.200s: %s", c.Path, c.Body, outcome)})
+	detail := strings.TrimSpace(fmt.Sprintf("%s for %.200s %.200s", outcome, c.Path, c.Body))
+	t.o.Record(AuditEntry{User: c.User, Action: "change requested at an edge", Object: c.Edge, Detail: detail})
 }
 
 // Audit returns a logger for the changes of edges, which no log level hides.

@@ -63,7 +63,7 @@ func TestOwnerAndRightsDecideOnCallsOfAnEdge(t *testing.T) {
 
 		c.admin.broker = secondBroker // which has no connection of the edge
 		c.admin.callEdge("open", "POST /v1/status/dismiss")
-		wantText(t, c.second.Log.String(), "user=admin route=/v1/status/dismiss")
+		wantText(t, c.second.Log.String(), `user=admin from="" object=open detail="status 200 for /v1/status/dismiss"`)
 		wantText(t, open.Log.String(), `user="admin for admin" route=/v1/status/dismiss`)
 	})
 }
