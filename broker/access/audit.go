@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -125,11 +126,12 @@ func (a fleetAccess) rightsChange(edge string, before *fleet.Rights) string {
 }
 
 // updateTerms describes what an update or a token sets, each part after a comma.
-func updateTerms(u enroll.Update) (text string) {
-	if u.Send != nil && !u.Keeps.Send {
+func updateTerms(u *enroll.Update) (text string) {
+	keeps := cmp.Or(u.Keeps, new(enroll.Keeps))
+	if u.Send != nil && !keeps.Send {
 		text += fmt.Sprintf(", send %s", u.Send)
 	}
-	if u.Receive != nil && !u.Keeps.Receive {
+	if u.Receive != nil && !keeps.Receive {
 		text += fmt.Sprintf(", consume %s", u.Receive)
 	}
 	if u.Rate != nil {
@@ -144,5 +146,5 @@ func tokenTerms(u *enroll.Update) string {
 	if u.Edges[0] == enroll.AnyEdge {
 		id = "any free id"
 	}
-	return fmt.Sprintf("%s, uses %d, expires %s%s", id, u.Token.Uses, expires, updateTerms(*u))
+	return fmt.Sprintf("%s, uses %d, expires %s%s", id, u.Token.Uses, expires, updateTerms(u))
 }

@@ -60,7 +60,7 @@ func keptTopics(hosts []enrollment, listOf func(enrollment) (topics string, keep
 func (a fleetAccess) preview(u *enroll.Update) (warnings []string) {
 	edge := u.Edges[0]
 	send, receive := u.Topics(edge)
-	if now := a.rightsOf(edge); now != nil {
+	if now := a.rightsOf(edge); now != nil && u.Keeps != nil {
 		row := a.edges.Load().View().Get(edge)
 		switch {
 		case u.Keeps.Send && row.Send == nil && row.currentHost().reserves():

@@ -149,7 +149,7 @@ func TestPreviewNamesWhatATokenChanges(t *testing.T) {
 		{"a", enroll.Keeps{}, []string{"the token changes the rights of edge a from --send 'sales' to --send '*'"}},
 		{"old", enroll.Keeps{Send: true, Receive: true}, []string{"the core has no record of the topics that edge old may send to, so the new host may send to *; give --send"}},
 	} {
-		u := enroll.Update{Edges: []string{c.edge}, Send: []string{"*"}, Receive: []string{"commands-{edge}"}, Keeps: c.keeps}
+		u := enroll.Update{Edges: []string{c.edge}, Send: []string{"*"}, Receive: []string{"commands-{edge}"}, Keeps: &c.keeps}
 		if got := (fleetAccess{r.control}).preview(&u); !slices.Equal(got, c.want) {
 			t.Errorf("%s with %+v: %q", c.edge, c.keeps, got)
 		}

@@ -46,7 +46,7 @@ func (a fleetAccess) updateEdges(_ context.Context, conn *remoting.Conn, cmd *pr
 		result.Warnings = a.conflicts(a.listedRole(edges[0]))
 	}
 	if len(edges) > 0 {
-		a.RecordRequest(conn, cmd, "edges updated", strings.Join(u.Edges, ","), fmt.Sprintf("matches %d%s", len(edges), updateTerms(u)))
+		a.RecordRequest(conn, cmd, "edges updated", strings.Join(u.Edges, ","), fmt.Sprintf("matches %d%s", len(edges), updateTerms(&u)))
 	}
 	return protocol.NewJSONResponse(nil, &result)
 }

@@ -111,7 +111,7 @@ func (a *admission) decide(ctx context.Context, c *client.Client, applicant *enr
 		return nil, usagef("edge %s is connected, and would be evicted; choose another id, or confirm with --yes", wanted)
 	}
 	if applicant.Joining && id.Edge == wanted && standing.Taken {
-		preview := enroll.Update{Edges: []string{id.Edge}, Send: id.Send, Receive: id.Receive, Keeps: applicant.Identity.Keeps, Preview: true}
+		preview := enroll.Update{Edges: []string{id.Edge}, Send: id.Send, Receive: id.Receive, Keeps: &applicant.Identity.Keeps, Preview: true}
 		_, _ = updateEdges(ctx, c, &preview, a.yes.cmd.ErrOrStderr()) // one master's warnings are enough
 	}
 	return id, a.yes.confirm(fmt.Sprintf("The host at %s was refused: %s. Admit %s?", applicant.Address, applicant.Refusal.Detail, a))

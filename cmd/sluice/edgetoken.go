@@ -103,7 +103,7 @@ func announceToken(cmd *cobra.Command, core node.Contact, token *enroll.Token) e
 	defer cancel()
 	running.Go(func() { _ = c.Run(ctx) })
 	preview := enroll.Update{
-		Edges: []string{cmp.Or(token.Edge, enroll.AnyEdge)}, Send: token.Send, Receive: token.Receive, Keeps: token.Keeps(), Preview: true,
+		Edges: []string{cmp.Or(token.Edge, enroll.AnyEdge)}, Send: token.Send, Receive: token.Receive, Keeps: new(token.Keeps()), Preview: true,
 		Token: &enroll.TokenSummary{ID: token.ID(), Uses: token.Uses, Expires: token.Expires},
 	}
 	var standing enroll.Standing

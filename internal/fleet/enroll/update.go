@@ -20,8 +20,8 @@ type Update struct {
 	Receive []string `json:"receive,omitzero"`
 	Rate    *int64   `json:"rate,omitempty"` // bytes per second; 0 removes the limit
 	// Preview changes nothing, and asks for the warnings about a token with these topics. Edges has its id.
-	Preview bool  `json:"preview,omitempty"`
-	Keeps   Keeps `json:"keeps,omitzero"` // of that token
+	Preview bool   `json:"preview,omitempty"`
+	Keeps   *Keeps `json:"keeps,omitempty"` // of that token; nil from an earlier release
 	// Token is set in the preview of a token that has just been made, which the master records in its audit log.
 	Token *TokenSummary `json:"token,omitempty"`
 }
