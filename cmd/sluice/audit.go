@@ -24,11 +24,10 @@ is listed for each. If a server fails, the entries of the others are printed and
 	scope := addClusterScope(cmd, s)
 	scope.addServerFlag()
 	scope.selection.NameServers = true // a revocation may reach the masters only through them
-	var since time.Duration
-	durationVar(cmd, &since, "since", 0, "list only the changes of this last period")
+	since := addPositionFlag(cmd, "since", "first", "only changes made since "+timeForms)
 	cmd.RunE = scope.runE(func(ctx context.Context, a *clusteradmin.Admin, _ []string) error {
 		entries, err := a.Audit(ctx)
-		entries = slices.DeleteFunc(entries, func(e clusteradmin.AuditEntry) bool { return since > 0 && time.Since(e.Time) > since })
+		entries = slices.DeleteFunc(entries, func(e clusteradmin.AuditEntry) bool { return e.Time.UnixMilli() < since.UnixMilli() })
 		return printResults(scope, entries, err, renderAudit)
 	})
 	return cmd

@@ -63,7 +63,7 @@ $`, "TOKEN", token.ID())
 	if out := run("audit --since 1h"); strings.Count(out, "\n") != len(entries)+1 {
 		t.Errorf("the table is\n%s", out)
 	}
-	if out := run("audit --since 1ns --json"); out != "[]\n" {
-		t.Errorf("the last nanosecond has %s", out)
+	if out := run("audit --since last --json"); out != "[]\n" {
+		t.Errorf("the future has %s", out)
 	}
 }

@@ -170,7 +170,7 @@ func TestEveryPositionFlagTakesEveryForm(t *testing.T) {
 	commands := map[string]string{
 		"consume --from": "orders --count 1 -g GROUP", "group reset --to": "billing --dry-run", "query --since": "--topic orders --key k",
 		"upstream replay --since": "core", "spool export --since": "STORE TMP/GROUP", "spool dump --from": "STORE", "spool dump --to": "STORE",
-		"spool dump --since": "STORE", "spool dump --until": "STORE",
+		"spool dump --since": "STORE", "spool dump --until": "STORE", "audit --since": "",
 	}
 	eachCommand(newRoot(streams{}), func(cmd *cobra.Command) {
 		for _, name := range []string{"from", "to", "since", "until"} {
