@@ -153,7 +153,7 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 			_, found := b.topics.Get(name)
 			return found
 		},
-		Peers: b.routes.OtherMasters, Logger: o.Logger,
+		Peers: b.routes.OtherMasters, Record: b.access.Record, Logger: o.Logger,
 	})
 	b.commands = &commands.Service{
 		Broker: o.Name, Spool: sp, Topics: b.topics, Missed: b.missed, Edges: b.edges, Access: b.access, Logger: o.Logger,

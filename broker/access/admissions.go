@@ -60,10 +60,15 @@ func (a admissions) serve(ctx context.Context, conn *remoting.Conn, cmd *protoco
 		}
 		return protocol.NewJSONResponse(nil, standing)
 	case req.Applicant != nil && req.Admit != nil:
-		if err := a.control.changeEdge(req.Admit.Edge, func(now *edgeView) (edgeChanges, error) { return admit(now, &req) }); err != nil {
+		edge, table := req.Admit.Edge, fleetAccess{a.control}
+		before := table.rightsOf(edge)
+		changed, err := table.tryChangeEdge(edge, func(now *edgeView) (edgeChanges, error) { return admit(now, &req) })
+		if err != nil {
 			return nil, err
 		}
-		a.control.o.Logger.Info("edge admitted", "edge", req.Admit.Edge, "fingerprint", req.Fingerprint, "from", conn.RemoteAddr())
+		if changed {
+			table.RecordRequest(conn, cmd, "edge admitted", edge, "key "+req.Fingerprint+"; "+table.rightsChange(edge, before))
+		}
 	}
 	now := a.control.edges.Load().View()
 	admitted := admissionOf(now, req.Fingerprint)
@@ -100,6 +105,10 @@ func admissionOf(now *edgeView, fingerprint string) *enroll.Identity {
 
 // admit returns the change that an admission makes. It is a join with a token for the id, which only this key has.
 func admit(now *edgeView, req *enroll.AdmissionRequest) (edgeChanges, error) {
+	req.Admit.Keeps = req.Applicant.Identity.Keeps
+	if !req.Applicant.Joining { // only a token changes the rights of an id
+		req.Admit.Keeps = enroll.Keeps{Send: true, Receive: true}
+	}
 	change, err := record(now, &enroll.Request{Identity: *req.Admit, Uses: 1, Named: true})
 	if len(change) == 0 {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -23,8 +24,10 @@ func (a fleetAccess) updateEdges(_ context.Context, conn *remoting.Conn, cmd *pr
 	}
 	result := fleet.Updated{Edges: map[string]*fleet.Rights{}}
 	if u.Preview {
-		send, receive := u.Topics(u.Edges[0])
-		result.Warnings = a.conflicts(newRole(a.Control, u.Edges[0], send, receive))
+		if u.Token != nil {
+			a.RecordRequest(conn, cmd, "token created", u.Token.ID, tokenTerms(&u))
+		}
+		result.Warnings = a.preview(&u)
 		return protocol.NewJSONResponse(nil, &result)
 	}
 	var edges []string
@@ -42,7 +45,9 @@ func (a fleetAccess) updateEdges(_ context.Context, conn *remoting.Conn, cmd *pr
 	if len(edges) > 0 && (u.Send != nil || u.Receive != nil) { // one edge stands for all that got these topics
 		result.Warnings = a.conflicts(a.listedRole(edges[0]))
 	}
-	a.o.Logger.Info("edges updated", "edges", len(edges), "update", string(cmd.Body), "from", conn.RemoteAddr())
+	if len(edges) > 0 {
+		a.RecordRequest(conn, cmd, "edges updated", strings.Join(u.Edges, ","), fmt.Sprintf("matches %d%s", len(edges), updateTerms(&u)))
+	}
 	return protocol.NewJSONResponse(nil, &result)
 }
 
@@ -70,14 +75,14 @@ func union(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-// inheritUpdates gives the row of an admitted host what updates have set for the edge that it was.
+// inheritUpdates gives the row of a host that is admitted under a new id what updates have set for the edge that it was.
 func inheritUpdates(row *edgeRow, now *edgeView, req *enroll.AdmissionRequest) {
-	if req.Applicant.Joining {
+	if req.Applicant.Joining || len(now.Get(req.Admit.Edge).hosts()) > 0 {
 		return
 	}
 	former := now.Get(req.Applicant.Identity.Edge).withoutHosts()
 	send, receive := req.Applicant.TopicsFor(req.Admit.Edge, former.Send.or(nil), former.Receive.or(nil))
-	row.Send, row.Rate = former.Send.replacedBy(send), cmp.Or(row.Rate, former.Rate)
+	row.Send, row.Rate = former.Send.replacedBy(send), former.Rate
 	row.Receive, row.Received = former.Receive.replacedBy(receive), union(row.Received, receive)
 }
 

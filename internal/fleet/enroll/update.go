@@ -20,7 +20,17 @@ type Update struct {
 	Receive []string `json:"receive,omitzero"`
 	Rate    *int64   `json:"rate,omitempty"` // bytes per second; 0 removes the limit
 	// Preview changes nothing, and asks for the warnings about a token with these topics. Edges has its id.
-	Preview bool `json:"preview,omitempty"`
+	Preview bool   `json:"preview,omitempty"`
+	Keeps   *Keeps `json:"keeps,omitempty"` // of that token; nil from an earlier release
+	// Token is set in the preview of a token that has just been made, which the master records in its audit log.
+	Token *TokenSummary `json:"token,omitempty"`
+}
+
+// A TokenSummary describes a token without revealing it.
+type TokenSummary struct {
+	ID      string `json:"id"`
+	Uses    int    `json:"uses"`
+	Expires int64  `json:"expires"` // Unix seconds
 }
 
 // Check returns why an update is invalid.
@@ -31,6 +41,9 @@ func (u *Update) Check() error {
 	}
 	if len(strings.Join(topics, ",")) > maxTokenSize {
 		return fmt.Errorf("an edge's topics have at most %d bytes; use prefixes such as plant-* for many", maxTokenSize)
+	}
+	if u.Preview { // an applicant's topics have its id filled in, which may have dots
+		return nil
 	}
 	for i := range topics {
 		topics[i] = strings.TrimPrefix(topics[i], Except)
