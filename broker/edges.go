@@ -76,7 +76,7 @@ func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.
 
 func (h edgeHandlers) list(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	after, _ := req.Fields.Get(fleet.FieldAfter)
-	return protocol.NewJSONResponse(nil, new(fleet.PageAfter(h.table.List(), string(after))))
+	return protocol.NewJSONResponse(nil, new(fleet.PageAfter(fleet.Select(h.table.List(), req.Body), string(after))))
 }
 
 func (h edgeHandlers) forget(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {

@@ -20,7 +20,8 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 	}
 	c.AllowIdle(protocol.KeepAliveTimeout)
 	if p.lander != nil {
-		p.lander.edges.KeepAlive(hostID(c, string(edge)), edgePeer(c, req))
+		_, stopping := req.Fields.Get(fleet.FieldStop)
+		p.lander.edges.KeepAlive(c.Context(), fleet.KeepAlive{Edge: hostID(c, string(edge)), Stopping: stopping}, edgePeer(c, req))
 	}
 	resp := handler.Success()
 	resp.AddField(protocol.FieldKeepAlive, "1")

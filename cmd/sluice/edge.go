@@ -22,6 +22,8 @@ import (
 var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers, sidecars and older Sluice brokers have none; " +
 	"point --namesrv at a Sluice core, or run 'sluice status' on each edge")
 
+const edgeStates = "online, unreported, disconnected, stopped, quiet or refused"
+
 func newEdge(s streams) *cobra.Command {
 	cmd := group("edge", "Add, list, configure and remove the sidecars that forward to a Sluice core", "  sluice edge list\n  sluice edge forget plant7-k2m4qx5a")
 	cmd.AddCommand(newEdgeList(s), newEdgeForget(s), newEdgeToken(s), newEdgeAdmit(s), newEdgeUpdate(s), newEdgeRevoke(s))
@@ -71,8 +73,9 @@ func newEdgeList(s streams) *cobra.Command {
 		Short: "List edges, those that need attention first",
 		Long: `List the edges that the master brokers know, the most urgent problem first. PATTERN selects ids; * matches any characters.
 
-An edge is online while its reports arrive, quiet when nothing has arrived for three report intervals, and
-unreported when it is in contact without a recent report. The figures are those of its last report.
+An edge is online while its reports arrive, and unreported when it is in contact without a recent report. 20 s after
+its connection has closed, it is stopped if it was shut down cleanly, and otherwise disconnected. Any edge is quiet
+when nothing has arrived for three report intervals. The figures are those of its last report.
 CONFIG is the version of its overlay from 'sluice edge apply', or why it can have none.
 VOLUME is what the brokers have received from it since it was first listed, without the connection's compression.
 Hosts that the core refuses follow, each with the command that lets it in. In JSON, they are in the field "refused" of their id.
@@ -81,7 +84,7 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 		Args:    cobra.MaximumNArgs(1),
 	}
 	r, brokers, asJSON := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd)
-	state := cmd.Flags().String("state", "", "list only edges in this state: `online|unreported|quiet|refused`")
+	state := cmd.Flags().String("state", "", "list only edges in this `STATE`: "+edgeStates)
 	rights := cmd.Flags().Bool("rights", false, "show the topics and the rate of each edge that has joined")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		unwanted, err := edgeFilter(fleet.State(*state), append(args, "*")[0])
@@ -116,7 +119,7 @@ func matchingID(pattern string) func(fleet.Edge) bool {
 // edgeFilter returns a function that reports whether an edge is left out.
 func edgeFilter(state fleet.State, pattern string) (func(fleet.Edge) bool, error) {
 	if state != "" && !slices.Contains(fleet.States(), state) {
-		return nil, usagef("--state: %q is not online, unreported, quiet or refused", state)
+		return nil, usagef("--state: %q is not %s", state, edgeStates)
 	}
 	if _, err := path.Match(pattern, ""); err != nil {
 		return nil, usagef("invalid pattern %q: %v", pattern, err)
@@ -150,9 +153,18 @@ func printEdges(w io.Writer, edges []fleet.Assessment) error {
 			}
 		}
 	}
-	return errors.Join(table(w, rows),
-		printLine(w, "%d online, %d unreported, %d quiet", count[fleet.Online], count[fleet.Unreported], count[fleet.Quiet]),
-		furtherTable(w, refusedRows(edges)), furtherTable(w, fixes))
+	return errors.Join(table(w, rows), printLine(w, "%s", stateSummary(count)), furtherTable(w, refusedRows(edges)), furtherTable(w, fixes))
+}
+
+// stateSummary returns the line below the list. Scripts may rely on its first three counts.
+func stateSummary(count map[fleet.State]int) string {
+	summary := fmt.Sprintf("%d online, %d unreported, %d quiet", count[fleet.Online], count[fleet.Unreported], count[fleet.Quiet])
+	for _, state := range []fleet.State{fleet.Disconnected, fleet.Stopped} {
+		if count[state] > 0 {
+			summary += fmt.Sprintf(", %d %s", count[state], state)
+		}
+	}
+	return summary
 }
 
 func refusedRows(edges []fleet.Assessment) [][]any {

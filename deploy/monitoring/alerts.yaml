@@ -164,6 +164,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Some edges have stopped reporting. See 'sluice edge list'."
+      # One alert for each edge, across its states and the masters. An edge that was shut down counts once it is quiet.
+      - alert: SluiceEdgeIsAbsent
+        expr: min without (instance, state) (sluice_fleet_edge_absent_seconds{state!="stopped"})
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The core has no contact with edge {{ $labels.edge }}. See 'sluice edge list'."
       - alert: SluiceEdgeBacklogIsOld
         expr: sluice_fleet_edge_oldest_age_seconds > 3600
         for: 5m

@@ -109,6 +109,21 @@ tests:
         exp_alerts:
           - exp_labels: {state: quiet, severity: warning}
             exp_annotations: {summary: "Some edges have stopped reporting. See 'sluice edge list'."}
+  - name: an absent edge has one alert, and a reboot has none
+    interval: 1m
+    input_series:
+      - {series: 'sluice_fleet_edge_absent_seconds{instance="a",edge="dead",state="disconnected"}', values: '20+60x9 stale'}
+      - {series: 'sluice_fleet_edge_absent_seconds{instance="a",edge="dead",state="quiet"}', values: '_x10 620+60x5'}
+      - {series: 'sluice_fleet_edge_absent_seconds{instance="b",edge="dead",state="quiet"}', values: '_x5 320+60x10'}
+      - {series: 'sluice_fleet_edge_absent_seconds{instance="a",edge="rebooted",state="disconnected"}', values: '_x2 20 80 140 stale'}
+      - {series: 'sluice_fleet_edge_absent_seconds{instance="a",edge="serviced",state="stopped"}', values: '20+60x8 stale'}
+    alert_rule_test:
+      - alertname: SluiceEdgeIsAbsent
+        eval_time: 4m
+        exp_alerts: &absent
+          - exp_labels: {edge: dead, severity: warning}
+            exp_annotations: {summary: "The core has no contact with edge dead. See 'sluice edge list'."}
+      - {alertname: SluiceEdgeIsAbsent, eval_time: 11m, exp_alerts: *absent}
   - name: a loss alerts at once for each edge, also in a broker's first scrape
     interval: 1m
     input_series:

@@ -25,12 +25,18 @@ const (
 	// Unreported is an edge that is in contact without a recent report: it is an older release, has used up
 	// its daily budget, reports to another broker, or has not reported since this broker started.
 	Unreported State = "unreported"
-	Quiet      State = "quiet"   // no request has arrived for too long
-	Refused    State = "refused" // the broker knows the id only from hosts that it turns away
+	// Disconnected is an edge whose last session has closed without notice. An older release never gives notice.
+	Disconnected State = "disconnected"
+	Stopped      State = "stopped" // it has announced a clean shutdown, and its last session has closed
+	Quiet        State = "quiet"   // no request has arrived for too long; it replaces the two states above
+	Refused      State = "refused" // the broker knows the id only from hosts that it turns away
 )
 
 // States lists all states.
-func States() []State { return []State{Online, Unreported, Quiet, Refused} }
+func States() []State { return []State{Online, Unreported, Disconnected, Stopped, Quiet, Refused} }
+
+// isAbsent reports whether the broker has found that the edge is not there.
+func (s State) isAbsent() bool { return s == Disconnected || s == Stopped || s == Quiet }
 
 // An Edge is what a broker knows about one sidecar.
 type Edge struct {
@@ -39,6 +45,10 @@ type Edge struct {
 	State       State         `json:"state"`
 	LastContact time.Time     `json:"last_contact"` // the broker's date less Silent
 	Silent      time.Duration `json:"silent_ns"`    // since its last request, by the broker's monotonic clock
+	// Closed means that it has had no session since the last one ended, or since the broker started. See presence.go.
+	Closed bool `json:"closed,omitempty"`
+	// CleanStop means that its last keep-alive has announced a clean shutdown.
+	CleanStop bool `json:"clean_stop,omitempty"`
 
 	// Messages and Bytes are the volume that it has forwarded since it was first listed. Bytes counts batches as they
 	// arrive, which may be compressed.
@@ -169,6 +179,9 @@ func (e *Edge) merge(other Edge) {
 		*e, other = other, *e
 	}
 	alike := other.contactRank() == e.contactRank()
+	if alike {
+		e.mergeState(&other)
+	}
 	if alike && other.Silent < e.Silent {
 		e.Address, e.LastContact, e.Silent = other.Address, other.LastContact, other.Silent
 	}
@@ -188,9 +201,42 @@ func (e *Edge) merge(other Edge) {
 	if other.Refused != nil {
 		e.Refused = new(append(e.RefusedHosts(), *other.Refused...))
 	}
-	if alike && (other.State == Online || e.State == Quiet) {
-		e.State = other.State
+}
+
+// mergeState sets the state that follows from the views of two brokers. A broker that sees no session of an edge cannot
+// tell that it has gone, so one whose session has closed knows better.
+func (e *Edge) mergeState(other *Edge) {
+	// A notice counts unless the edge was in contact well after it. The lists were taken at slightly different times.
+	e.CleanStop = e.CleanStop && e.Silent < other.Silent+reconnectGrace || other.CleanStop && other.Silent < e.Silent+reconnectGrace
+	if other.stateRank() > e.stateRank() {
+		e.State, e.Closed = other.State, other.Closed
 	}
+	if e.State == Disconnected || e.State == Stopped {
+		e.State = closedState(e.CleanStop)
+	}
+}
+
+// stateRank is higher for a state that overrules those of other brokers.
+func (e *Edge) stateRank() int {
+	switch {
+	case e.State == Online:
+		return 4
+	case e.State == Quiet:
+		return 0
+	case e.inContact():
+		return 3
+	case e.State == Unreported:
+		return 1
+	}
+	return 2
+}
+
+// closedState returns the state of an edge that has not replaced its last session in time.
+func closedState(cleanStop bool) State {
+	if cleanStop {
+		return Stopped
+	}
+	return Disconnected
 }
 
 // latest returns the smaller of two ages, of which 0 means never.

@@ -34,6 +34,10 @@ type entry struct {
 	// unreachable keeps an edge out of waves until its next report, because it has not taken an order.
 	unreachable bool
 
+	closed, stopped bool          // Edge.Closed and Edge.CleanStop
+	dueBack         time.Duration // when a closed edge becomes absent
+	elsewhereUntil  time.Duration // until then, the edge counts as in contact with another master
+
 	hasLost      bool
 	lostAt       time.Duration // of the last report with a new loss
 	rejectedUser string        // the last other user who reported under this id
@@ -56,9 +60,26 @@ func (e *entry) silence(now time.Duration) (silent time.Duration, quiet bool) {
 	return silent, !e.awaited && silent > e.timeout() && (!e.liveAtSave || now > e.timeout())
 }
 
+func (e *entry) state(now time.Duration) State {
+	silent, quiet := e.silence(now)
+	left := e.closed && now >= e.dueBack && silent >= reconnectGrace
+	switch {
+	case (quiet || left) && now < e.elsewhereUntil:
+		return Unreported
+	case quiet:
+		return Quiet
+	case left:
+		return closedState(e.stopped)
+	case e.figures != nil && now-e.reportedAt <= e.timeout():
+		return Online
+	}
+	return Unreported
+}
+
 // touch records a request.
 func (e *entry) touch(now time.Duration) {
-	if silent, quiet := e.silence(now); quiet {
+	if e.state(now).isAbsent() {
+		silent, _ := e.silence(now)
 		e.history.addEvent(now, "Back after "+FormatAge(silent)+" without contact")
 	}
 	e.contact.Store(int64(now))
@@ -74,6 +95,7 @@ func (e *entry) report(now time.Duration, figures *Figures, user string) (lost b
 		e.history.addEvent(now, reasonFor(codeNewLoss).Reason)
 	}
 	e.figures, e.reportedAt, e.user, e.unreachable = figures, now, user, false
+	e.closed, e.stopped, e.elsewhereUntil = false, false, 0
 	return lost
 }
 
@@ -85,9 +107,10 @@ func (e *entry) setConfig(c Config) {
 }
 
 func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
-	silent, quiet := e.silence(now)
-	edge := Edge{ID: id, State: Unreported, LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user, Awaited: e.awaited}
+	silent, _ := e.silence(now)
+	edge := Edge{ID: id, State: e.state(now), LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user, Awaited: e.awaited}
 	edge.Messages, edge.Bytes = e.messages.Load(), e.bytes.Load()
+	edge.Closed, edge.CleanStop = e.closed, e.stopped
 	if e.address.IsValid() {
 		edge.Address = e.address.String()
 	}
@@ -101,12 +124,6 @@ func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 	}
 	if now-e.rejectedAt < rejectionShown {
 		edge.RejectedUser = e.rejectedUser
-	}
-	switch {
-	case quiet:
-		edge.State = Quiet
-	case e.figures != nil && edge.ReportAge <= e.timeout():
-		edge.State = Online
 	}
 	return edge
 }

@@ -7,8 +7,12 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/metrics"
 )
 
-// worstEdges is the number of edges that get a series of their own in each per-edge metric.
-const worstEdges = 20
+const (
+	// worstEdges is the number of edges that get a series of their own in a per-edge metric.
+	worstEdges = 20
+	// namedAbsences replaces it for absent edges, so that an alert on one edge works during a wide outage too.
+	namedAbsences = 1000
+)
 
 // A gauge is one reported figure, exported for the whole fleet and for its worst edges.
 type gauge struct {
@@ -31,7 +35,7 @@ type sample struct {
 	value float64
 }
 
-// Collect writes the table's metrics. Their number does not depend on the size of the fleet.
+// Collect writes the table's metrics. Their number is bounded, whatever the size of the fleet.
 func (t *Table) Collect(s metrics.Series) {
 	edges, byState := t.List(), map[State]int64{}
 	var silent []sample
@@ -53,6 +57,17 @@ func (t *Table) Collect(s metrics.Series) {
 	}
 	s.Count("fleet_loss_reports_total", t.losses.Load(), "Reports that showed a new loss of messages.")
 	collectLosses(s, edges)
+	collectAbsences(s, edges)
+}
+
+// collectAbsences names the latest absent edges, so that retired ones cannot hide a new outage.
+func collectAbsences(s metrics.Series, edges []Edge) {
+	absent := slices.DeleteFunc(slices.Clone(edges), func(e Edge) bool { return !e.State.isAbsent() || e.Revoked })
+	slices.SortStableFunc(absent, func(a, b Edge) int { return cmp.Compare(a.Silent, b.Silent) })
+	for _, e := range absent[:min(len(absent), namedAbsences)] {
+		s.With("edge", e.ID).With("state", string(e.State)).Put("fleet_edge_absent_seconds", e.Silent.Seconds(),
+			"Time since the last request of each edge that is disconnected, stopped or quiet, for the latest 1,000.")
+	}
 }
 
 // collectLosses writes the age of recent losses. Unlike a counter, it survives a restart or a fail-over, and

@@ -25,6 +25,8 @@ const (
 	codeDenied        = "access-denied"
 	codeLimited       = "rate-limited"
 	codeQuiet         = "quiet"
+	codeDisconnected  = "disconnected"
+	codeStopped       = "stopped"
 	codeIDConflict    = "id-conflict"
 	codeRevoked       = "revoked"
 	codeCloneRefused  = "clone-refused"
@@ -40,6 +42,7 @@ const (
 	codeBudgetLow     = "budget-low"
 	codeDeadLetters   = "dead-letters" // also an edge's own
 	codeClockWrong    = "clock-wrong"  // only an edge's own
+	codeBudgetUsed    = "budget-used"  // only an edge's own
 )
 
 const (
@@ -76,6 +79,8 @@ var reasons = []Problem{
 	{codeHalted, Failing, "Cannot forward", askEdge},
 	{codeQuiet, Failing, "No contact", "Check its power, link and credentials. If it is retired, run 'sluice edge forget'."},
 
+	// Installed alerts page for each failing problem except quiet, which follows this one.
+	{codeDisconnected, Warning, "Has lost its connection", "Check that Sluice runs there, and the edge's power and link."},
 	{codeIDConflict, Warning, "Another user reports under its id", "Give each edge its own edge_id. If this edge has changed its user, run 'sluice edge forget'."},
 	{codeCloneRefused, Warning, "A clone or a restored backup of it was refused", "Let that host in with 'sluice edge admit'. If you have made no copy, revoke the edge."},
 	{codeJoinRefused, Warning, "A host cannot join under this id", "If the host is yours, let it in with 'sluice edge admit'."},
@@ -86,7 +91,7 @@ var reasons = []Problem{
 	{"route-blocked", Warning, "Keys wait behind a dead letter", "Run 'sluice dlq replay --all --edge ID', or drop the dead letter."},
 	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list --edge ID' says why they were rejected. Drop them, or run 'sluice dlq replay --all --edge ID'."},
 	{"orphaned-backlog", Warning, "Has a backlog for a removed upstream", "Restore the route, or run 'sluice upstream transfer FROM TO --edge ID'."},
-	{"budget-used", Warning, "Has used up its daily budget", "Wait for the next day, or raise daily_budget with 'sluice edge apply FILE --edges ID'. The core cannot reach an edge whose budget for it is used up."},
+	{codeBudgetUsed, Warning, "Has used up its daily budget", "Wait for the next day, or raise daily_budget with 'sluice edge apply FILE --edges ID'. The core cannot reach an edge whose budget for it is used up."},
 	{"backlog-growing", Warning, "Has a backlog that cannot catch up", askEdge},
 	{codeOldBacklog, Warning, "Has an old backlog", "If it does not shrink, check the edge's link and rate limit."},
 	{"input-failing", Warning, "An input fails", askEdge},
@@ -108,6 +113,7 @@ var reasons = []Problem{
 	{"slave-disconnected", Warning, "Its replica is disconnected", "Start the replica, or read its status."},
 	{codeRevoked, Warning, "Is revoked", "Let it in again with 'sluice edge admit'; or save its undelivered messages, and run 'sluice edge forget'."},
 
+	{codeStopped, Notice, "Was shut down", "Start Sluice there. If the edge is retired, run 'sluice edge forget'."},
 	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},
 	{"downlink-repeats", Notice, "May have delivered commands twice", askEdge},
 	{"group-dead-letters", Notice, "A local consumer group has dead letters", askEdge},

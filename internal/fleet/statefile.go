@@ -45,6 +45,10 @@ func (t *Table) load(data []byte) error {
 	for _, edge := range saved.Edges[:min(len(saved.Edges), t.o.MaxEdges)] {
 		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), user: edge.User, liveAtSave: edge.isLive()}
 		e.awaited, e.branches = edge.Awaited, saved.Branches[edge.ID]
+		e.closed, e.stopped = edge.Closed || edge.State == Online, edge.CleanStop
+		if !edge.State.isAbsent() { // after an outage of its broker, an edge retries about as often as it reports
+			e.dueBack = max(e.timeout()/missedReports, IdleInterval)
+		}
 		e.hasLost, e.lostAt = edge.LossAge > 0, before(edge.LossAge)
 		if e.figures != nil {
 			e.figures.complete()
@@ -67,7 +71,8 @@ func (t *Table) load(data []byte) error {
 	return nil
 }
 
-// Run runs the roll-outs and saves the table until ctx ends, and once more then. A broker without edges writes no file.
+// Run runs the roll-outs, asks the other masters about missing edges, and saves the table until ctx ends, and once more then.
+// A broker without edges writes no file.
 func (t *Table) Run(ctx context.Context) {
 	if len(t.signed) > 0 && t.o.Access != nil {
 		if err := t.o.Access.Adopt(t.signed); err != nil {
@@ -75,9 +80,10 @@ func (t *Table) Run(ctx context.Context) {
 		}
 	}
 	t.signed = nil
-	var rollouts sync.WaitGroup
-	defer rollouts.Wait()
-	rollouts.Go(func() { t.manager.run(ctx) })
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	parts.Go(func() { t.manager.run(ctx) })
+	parts.Go(func() { t.followPeers(ctx) })
 	_ = t.saver.Run(ctx)
 }
 

@@ -68,6 +68,9 @@ type Table struct {
 	entries    map[string]*entry
 	limiters   map[string]*Limiter
 	applicants map[string]*applicant // by short fingerprint; replaced, never changed
+
+	sessions      map[<-chan struct{}]bool // the open ones, by the Done channels of their contexts
+	sessionCounts map[string]int           // by edge id, also of edges that are not listed
 }
 
 // Open loads the saved edges. It logs a file that cannot be read and starts empty: edges report again.
@@ -76,6 +79,7 @@ func Open(o Options) *Table {
 	t := &Table{o: o, opened: time.Now(), file: state.NewFile(o.FS, o.Path, o.Logger), entries: map[string]*entry{}}
 	t.applicants = map[string]*applicant{}
 	t.limiters = map[string]*Limiter{}
+	t.sessions, t.sessionCounts = map[<-chan struct{}]bool{}, map[string]int{}
 	t.saver = state.NewSaver(state.SaverOptions{
 		Save: t.write, Delay: saveDelay, Interval: saveInterval, Unaligned: true, Due: t.changed,
 		Logger: o.Logger, Subject: "the list of edges", Effect: "a restart would list an older one",
@@ -103,16 +107,6 @@ func (t *Table) touch(id string, from Peer) *entry {
 		return nil
 	}
 	return e
-}
-
-// KeepAlive records a request from an edge if it is listed. Such a request needs no right, so it adds none.
-func (t *Table) KeepAlive(id string, from Peer) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if e := t.entries[id]; e != nil && t.owns(from, id) {
-		e.touch(time.Since(t.opened))
-		e.address = cmp.Or(e.address, from.Addr.Unmap())
-	}
 }
 
 // Report records a report, or returns ErrFull or ErrOtherUser.

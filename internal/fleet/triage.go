@@ -86,10 +86,10 @@ func (e *Edge) undelivered() int64 {
 }
 
 // problems returns the problems of an edge, the most urgent first. Those that an edge has reported before it
-// became quiet or was revoked come last.
+// became absent or was revoked come last.
 func (e *Edge) problems() []Problem {
-	found, gone := e.observed(), e.Revoked || e.State == Quiet
-	if e.Figures != nil && e.State == Online && !gone {
+	found, gone := e.observed(), e.Revoked || e.State.isAbsent() && !e.awaitsBudget()
+	if e.Figures != nil && e.State != Unreported && !gone {
 		found = append(found, e.Figures.problems()...)
 	}
 	slices.SortStableFunc(found, byRank)
@@ -102,6 +102,29 @@ func (e *Edge) problems() []Problem {
 		found[i].Fix = e.remedy(found[i].Fix)
 	}
 	return found
+}
+
+// awaitsBudget reports whether the edge has disconnected itself until the next day, as its last report says.
+func (e *Edge) awaitsBudget() bool {
+	return e.State == Disconnected && e.Figures != nil && e.BudgetLow && slices.Contains(e.Codes(), codeBudgetUsed)
+}
+
+// absence returns the problem that says why the edge is not there, if there is one.
+func (e *Edge) absence() []Problem {
+	silent := FormatAge(e.Silent)
+	switch {
+	case e.Revoked:
+		return []Problem{reasonFor(codeRevoked)}
+	case e.State == Quiet && e.CleanStop:
+		return []Problem{reasonFor(codeQuiet).with(" for %s, since it was shut down", silent)}
+	case e.State == Quiet:
+		return []Problem{reasonFor(codeQuiet).with(" for %s", silent)}
+	case e.State == Stopped:
+		return []Problem{reasonFor(codeStopped).with(" %s ago", silent)}
+	case e.State == Disconnected && !e.awaitsBudget():
+		return []Problem{reasonFor(codeDisconnected).with("; last contact %s ago", silent)}
+	}
+	return nil
 }
 
 // isShown reports whether there was an incident, and it is recent.
@@ -127,11 +150,7 @@ func (e *Edge) observed() (found []Problem) {
 	if e.MissedCommands > 0 {
 		found = append(found, reasonFor(codeMissed).with(": %d", e.MissedCommands))
 	}
-	if e.Revoked {
-		found = append(found, reasonFor(codeRevoked))
-	} else if e.State == Quiet {
-		found = append(found, reasonFor(codeQuiet).with(" for %s", FormatAge(e.Silent)))
-	}
+	found = append(found, e.absence()...)
 	if isShown(e.CloneAge) {
 		found = append(found, reasonFor(codeCloneRefused).with(" %s ago", FormatAge(e.CloneAge)))
 	}
@@ -187,7 +206,7 @@ func (f *Figures) problems() (found []Problem) {
 	if f.Backlog > 0 && f.OldestAge > oldBacklog {
 		found = append(found, reasonFor(codeOldBacklog).with(": messages have waited %s", FormatAge(f.OldestAge)))
 	}
-	if f.BudgetLow && !slices.Contains(f.Codes(), "budget-used") {
+	if f.BudgetLow && !slices.Contains(f.Codes(), codeBudgetUsed) {
 		found = append(found, reasonFor(codeBudgetLow))
 	}
 	slices.SortStableFunc(found, byRank)

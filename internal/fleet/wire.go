@@ -15,6 +15,9 @@ import (
 // stop. A ping is an empty one-way heartbeat. A broker that knows the field repeats it in its response.
 const FieldPing = "SLUICE_PING"
 
+// FieldStop in a keep-alive announces that the edge is about to close the connection in a clean shutdown.
+const FieldStop = "SLUICE_STOP"
+
 // The header fields of requests 7304 to 7306.
 const (
 	FieldTopic = "topic" // of a report: a topic that the edge may send to
@@ -46,18 +49,30 @@ func PageAfter(edges []Edge, after string) Page {
 	return Page{Edges: edges[first:end], More: end < len(edges)}
 }
 
+// Select returns the edges whose ids are in the body of a list request, or all if that is empty. It reuses edges.
+func Select(edges []Edge, body []byte) []Edge {
+	ids := strings.Fields(string(body))
+	slices.Sort(ids)
+	return slices.DeleteFunc(edges, func(e Edge) bool {
+		_, wanted := slices.BinarySearch(ids, e.ID)
+		return !wanted && len(ids) > 0
+	})
+}
+
 // ErrUnsupported means that a server is Apache's broker, a sidecar or an older Sluice broker.
 var ErrUnsupported = errors.New("it keeps no list of edges")
 
 // A Caller sends a request to one broker or edge and returns its response, whatever the code.
 type Caller func(ctx context.Context, req *protocol.Command) (*protocol.Command, error)
 
-// List fetches all edges of the broker.
-func (call Caller) List(ctx context.Context) ([]Edge, error) {
+// List fetches the broker's edges with some ids, or all without ids. An older broker always returns all.
+func (call Caller) List(ctx context.Context, ids ...string) ([]Edge, error) {
 	var edges []Edge
 	for after := ""; ; {
 		var page Page
-		if err := call.decode(ctx, protocol.ListEdges, FieldAfter, after, &page); err != nil {
+		req := protocol.NewRequest(protocol.ListEdges, nil, []byte(strings.Join(ids, " ")))
+		req.AddField(FieldAfter, after)
+		if err := call.Decode(ctx, req, &page); err != nil {
 			return nil, err
 		}
 		for _, e := range page.Edges {

@@ -32,9 +32,7 @@ func (s *Driver) serveCore(ctx context.Context, _ *remoting.Conn, req *protocol.
 
 // denial implements forward.Features.Denial, with a request whose denial the core does not list as a problem.
 func (s *Driver) denial(ctx context.Context, topic string) error {
-	s.announcer.mu.Lock()
-	addr := s.announcer.addr
-	s.announcer.mu.Unlock()
+	addr := s.announcer.address()
 	if s.agent == nil || addr == "" {
 		return nil
 	}

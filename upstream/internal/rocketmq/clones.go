@@ -23,6 +23,13 @@ type announcer struct {
 	storedAt string
 }
 
+// address returns the receiver of the reports, or "" before there is one.
+func (a *announcer) address() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.addr
+}
+
 // greet has the sidecar announced to the receiver of its reports, if that is a new one.
 func (s *Driver) greet(addr string) {
 	s.announcer.mu.Lock()
@@ -47,9 +54,7 @@ func (s *Driver) greetAgain(addr string) {
 // Announce implements forward.Announcer.
 func (s *Driver) Announce(ctx context.Context, token identity.Token) {
 	a := &s.announcer
-	a.mu.Lock()
-	addr := a.addr
-	a.mu.Unlock()
+	addr := a.address()
 	req := protocol.NewRequest(protocol.AnnounceEdge, nil, []byte(token))
 	req.Coding = protocol.Binary
 	req.AddField(fleet.FieldEdge, s.Ledger().Edge())

@@ -3,6 +3,9 @@ package rocketmq
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +28,8 @@ const (
 	longKeepAlive = fleet.IdleInterval + 10*time.Second
 	// keepAliveTimeouts is how many of Options.Timeout a keep-alive may wait behind other traffic.
 	keepAliveTimeouts = 3
+	// stopNoticeTimeout bounds how long a dead link delays a shutdown. The notice needs no response to count.
+	stopNoticeTimeout = 250 * time.Millisecond
 	// keepAliveBody is a heartbeat without groups, which needs credentials and no permission.
 	keepAliveBody = `{"clientID":"sluice"}`
 )
@@ -118,6 +123,7 @@ func (c *brokerConn) heartbeat(ctx context.Context) (long bool, err error) {
 // with the connection.
 func (c *brokerConn) keepAlive(ctx context.Context, s *session) {
 	defer c.s.SuspectLoss()
+	defer c.s.sessionEnded.Notify()
 	defer s.conn.Close()
 	interval := shortKeepAlive
 	if s.long {
@@ -143,6 +149,34 @@ func (c *brokerConn) keepAlive(ctx context.Context, s *session) {
 			return // another connection has responded, so this one was retired by its server
 		}
 		wake.SleepOr(ctx, wait, c.downlinksChanged)
+	}
+}
+
+// reconnect makes one attempt to replace an ended session with the receiver of the reports, until ctx ends. Without
+// it, that broker would list an idle edge as disconnected until the next report.
+func (s *Driver) reconnect(ctx context.Context) {
+	for s.sessionEnded.Wait(ctx) && wake.Sleep(ctx, fleet.ReconnectAfter) {
+		if addr := s.announcer.address(); addr != "" {
+			_ = s.conn(addr).keep(ctx) // the next report tries again
+		}
+	}
+}
+
+// announceStop tells the Sluice brokers with a session that it is about to close in a clean shutdown.
+func (s *Driver) announceStop() {
+	ctx, cancel := context.WithTimeout(context.Background(), stopNoticeTimeout)
+	defer cancel()
+	s.mu.Lock()
+	conns := slices.Collect(maps.Values(s.conns))
+	s.mu.Unlock()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for _, c := range conns {
+		if kept := c.session(); kept != nil && kept.long {
+			req := c.heartbeatRequest()
+			req.AddField(fleet.FieldStop, "1")
+			calls.Go(func() { _, _ = kept.conn.Call(ctx, req) }) // without it, the broker lists the edge as disconnected
+		}
 	}
 }
 

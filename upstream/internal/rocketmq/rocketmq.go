@@ -28,6 +28,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -82,6 +83,8 @@ type Driver struct {
 	announcer announcer
 	downlinks downlinkBrokers
 
+	sessionEnded wake.Signal // wakes reconnect
+
 	mu        sync.Mutex
 	conns     map[string]*brokerConn   // by address
 	processes map[string]brokerProcess // by broker name
@@ -129,7 +132,7 @@ func New(o Options) (*Driver, error) {
 	}
 	s.cluster = int64(xxhash.Sum64String(s.Destination()))
 	s.Core = forward.New(s, o.Logger)
-	s.users.started = make(chan struct{})
+	s.users.started, s.sessionEnded = make(chan struct{}), wake.NewSignal()
 	s.remote = remoting.NewClient(remoting.ClientOptions{
 		Network: meteredNetwork{l, s}, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe, Table: handlers,
 		WriteTimeout: 24 * time.Hour, // the network's meters end a write that makes no progress
@@ -148,13 +151,14 @@ func (s *Driver) Destination() string {
 // Serve keeps the connections until ctx ends.
 func (s *Driver) Serve(ctx context.Context) error {
 	s.link.FenceTunnels(s.Ledger().ConfirmMaster) // the core would take a deposed master for a clone
-	if !s.users.start(s.client) {
+	if !s.users.start(s.client, s.announceStop) {
 		return errors.New("the upstream has run already")
 	}
 	defer s.users.leave()
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.remote.Run(ctx) })
 	group.Go(func() error { return s.replies.run(ctx) })
+	group.Go(func() error { s.reconnect(ctx); return nil })
 	return group.Wait()
 }
 

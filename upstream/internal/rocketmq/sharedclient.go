@@ -77,7 +77,7 @@ func (s *Driver) ShareClient(ctx context.Context) (*SharedClient, error) {
 	}
 	own.UseLedger(s.Ledger()) // its keep-alives name the edge
 	own.agent = s.agent
-	own.users.start(own.client)
+	own.users.start(own.client, own.announceStop)
 	return own.newLoan(), nil
 }
 
@@ -100,8 +100,9 @@ type clientUsers struct {
 	stop  func() // waits for the client's end
 }
 
-// start runs the client, with the caller as its first user. It returns false if it was called before.
-func (u *clientUsers) start(c *client.Client) bool {
+// start runs the client, with the caller as its first user. It returns false if it was called before. The last user
+// calls beforeStop while the client still runs.
+func (u *clientUsers) start(c *client.Client, beforeStop func()) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.stop != nil {
@@ -110,7 +111,11 @@ func (u *clientUsers) start(c *client.Client) bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = c.Run(ctx) }) // a failure shows in every call
-	u.count, u.stop = 1, func() { cancel(); running.Wait() }
+	u.count, u.stop = 1, func() {
+		beforeStop()
+		cancel()
+		running.Wait()
+	}
 	close(u.started)
 	return true
 }

@@ -1,0 +1,126 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/protocol/cargo"
+)
+
+// A running edge keeps a session, which is a connection with keep-alives, to the broker that gets its reports. When
+// its last session closes, the edge has stopped, has lost its link, or has moved to another master.
+
+const (
+	// reconnectGrace is how long an edge may be without a session before the list says so.
+	reconnectGrace = 20 * time.Second
+	// ReconnectAfter is when an edge replaces a session that has ended.
+	ReconnectAfter = reconnectGrace / 2
+	// peerInterval is the time between a master's questions about the edges that it misses. At least one falls into
+	// each reconnectGrace.
+	peerInterval = reconnectGrace / 2
+	// peerTrust is how long another master's contact with an edge counts. It outlasts a fail-over of that master.
+	peerTrust = 90 * time.Second
+)
+
+// A KeepAlive is an edge's request that keeps a session open.
+type KeepAlive struct {
+	Edge     string
+	Stopping bool // see FieldStop
+}
+
+// KeepAlive records a request on the connection whose context is session. Such a request needs no right, so it does
+// not add the edge to the list. The session counts all the same, because it begins before the first report.
+func (t *Table) KeepAlive(session context.Context, k KeepAlive, from Peer) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if cargo.CheckEdge(k.Edge) != nil || !t.owns(from, k.Edge) {
+		return
+	}
+	t.countSessionLocked(session, k.Edge)
+	e := t.entries[k.Edge]
+	if e == nil {
+		return
+	}
+	e.touch(time.Since(t.opened))
+	e.closed, e.stopped = e.closed && t.sessionCounts[k.Edge] == 0, k.Stopping
+	e.address = cmp.Or(e.address, from.Addr.Unmap())
+}
+
+// countSessionLocked counts a session until it ends, for the first edge that it names.
+func (t *Table) countSessionLocked(session context.Context, id string) {
+	if t.sessions[session.Done()] {
+		return
+	}
+	t.sessions[session.Done()] = true
+	t.sessionCounts[id]++
+	context.AfterFunc(session, func() { t.endSession(session, id) })
+}
+
+func (t *Table) endSession(session context.Context, id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.sessions, session.Done())
+	t.sessionCounts[id]--
+	if t.sessionCounts[id] > 0 {
+		return
+	}
+	delete(t.sessionCounts, id)
+	if e := t.entries[id]; e != nil {
+		e.closed, e.dueBack = true, time.Since(t.opened)+reconnectGrace
+	}
+}
+
+// followPeers asks the other masters about the edges that this one misses, until ctx ends.
+func (t *Table) followPeers(ctx context.Context) {
+	for wake.Sleep(ctx, wake.Until(peerInterval)) {
+		if missing := t.missingEdges(); len(missing) > 0 {
+			t.askPeers(ctx, missing)
+		}
+	}
+}
+
+// missingEdges returns the edges that are not in contact here, unless another master has had them lately.
+func (t *Table) missingEdges() (ids []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Since(t.opened)
+	for id, e := range t.entries {
+		_, quiet := e.silence(now)
+		if (e.closed || quiet) && e.elsewhereUntil-now < peerTrust/2 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// askPeers records which of some edges are in contact with another master. A master that fails has none of them.
+func (t *Table) askPeers(ctx context.Context, ids []string) {
+	ctx, cancel := context.WithTimeout(ctx, peerInterval)
+	defer cancel()
+	peers, _ := t.peers(ctx)
+	lists := make(chan []Edge, len(peers))
+	for _, peer := range peers {
+		go func() {
+			edges, _ := peer.List(ctx, ids...)
+			lists <- edges
+		}()
+	}
+	for range peers {
+		t.noteElsewhere(<-lists)
+	}
+}
+
+func (t *Table) noteElsewhere(edges []Edge) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, listed := range edges {
+		if e := t.entries[listed.ID]; e != nil && listed.inContact() {
+			e.elsewhereUntil = time.Since(t.opened) + peerTrust
+		}
+	}
+}
+
+// inContact reports whether the broker that has listed the edge knows at first hand that it is there.
+func (e *Edge) inContact() bool { return !e.Closed && (e.State == Online || e.Connected) }
