@@ -141,6 +141,60 @@ func TestTheCoreSeesBacklogAndDeadLettersAndThenSilence(t *testing.T) {
 	})
 }
 
+// A resettable is a network whose connections can be closed from outside, as by a proxy's restart.
+type resettable struct {
+	sockets.Network
+	down atomic.Bool
+
+	mu    sync.Mutex
+	conns []net.Conn
+}
+
+func (n *resettable) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if n.down.Load() {
+		return nil, net.ErrClosed
+	}
+	c, err := n.Network.Dial(ctx, address)
+	if err == nil {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.conns = append(n.conns, c)
+	}
+	return c, err
+}
+
+func (n *resettable) reset() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, c := range n.conns {
+		_ = c.Close()
+	}
+}
+
+func TestTheCoreTellsAResetFromALostLinkAndFromAShutdown(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		core, link := startCluster(t), &resettable{Network: network}
+		edge := startIdleEdge(t, core.namesrv, &carrier{Network: link}, nil)
+		wantAfter := func(d time.Duration, want fleet.State) {
+			t.Helper()
+			time.Sleep(d)
+			if e := core.onlyEdge(); e.State != want {
+				t.Fatalf("want %s, got %+v", want, e)
+			}
+		}
+		wantAfter(10*time.Second, fleet.Online)
+		link.reset()
+		wantAfter(25*time.Second, fleet.Online)
+		link.down.Store(true)
+		link.reset()
+		wantAfter(25*time.Second, fleet.Disconnected)
+		link.down.Store(false)
+		wantAfter(time.Minute, fleet.Online)
+		edge.stop()
+		wantAfter(25*time.Second, fleet.Stopped)
+	})
+}
+
 func TestAReportFollowsAnOutage(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)

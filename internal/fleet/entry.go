@@ -62,13 +62,12 @@ func (e *entry) silence(now time.Duration) (silent time.Duration, quiet bool) {
 
 func (e *entry) state(now time.Duration) State {
 	silent, quiet := e.silence(now)
-	left := e.closed && now >= e.dueBack && silent >= reconnectGrace
 	switch {
-	case (quiet || left) && now < e.elsewhereUntil:
+	case (quiet || e.closed) && now < e.elsewhereUntil:
 		return Unreported
 	case quiet:
 		return Quiet
-	case left:
+	case e.closed && now >= e.dueBack && silent >= reconnectGrace:
 		return closedState(e.stopped)
 	case e.figures != nil && now-e.reportedAt <= e.timeout():
 		return Online

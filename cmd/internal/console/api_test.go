@@ -13,8 +13,10 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 )
@@ -91,6 +93,30 @@ func TestBrowsingIsNewestFirstAndChangesNothing(t *testing.T) {
 	v.expect(api+"broker/topics", "", http.StatusOK, `"total":1,`)
 	v.expect(api+"broker/groups", "", http.StatusOK, `"total":0,`)
 	v.expect(api+"broker/topics/demo", "", http.StatusOK, `"groups":[]`, `"forwarding":[]`, `"messages":152`)
+}
+
+func TestMessagesAreFilteredByTheirFirstEdge(t *testing.T) {
+	t.Parallel()
+	v := startBroker(t, "broker.flush=async", "broker.store.index=true")
+	from := func(edge, body string) message.Message {
+		m := textIn(0, body)
+		m.SetProperty(cargo.PropertyEdge, edge)
+		m.SetProperty(message.PropertyKeys, body)
+		return m
+	}
+	relayed := from("relay", "relayed")
+	relayed.SetProperty(origin.Property, "shop-1")
+	v.put("demo", from("shop-1", "first"), from("shop-10", "first"), relayed, from("shop-1", "last"), textIn(0, "local"))
+	const messages = "broker/topics/demo/messages?edge=shop-1"
+	page := get[console.Messages](v, messages+"&limit=2")
+	if len(page.Items) != 2 || page.Items[1].Preview != "relayed" || page.Items[1].Edge != "shop-1" {
+		t.Errorf("first page: %+v", page)
+	}
+	for _, rest := range []string{"&cursor=" + page.Cursor, "&key=first"} {
+		if got := get[console.Messages](v, messages+rest); len(got.Items) != 1 || got.Items[0].Offset != 0 || got.Cursor != "" {
+			t.Errorf("%s: %+v", rest, got)
+		}
+	}
 }
 
 func TestBodiesAndSearch(t *testing.T) {

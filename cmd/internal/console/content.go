@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"unicode/utf8"
 
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -24,6 +25,7 @@ func summarize(m *message.Message, at query.Location) Message {
 		Queue: at.Queue, Offset: at.Offset, Stored: timeOf(m.StoreTimestamp), Size: len(m.Body),
 		ID:   cmp.Or(property(message.PropertyUniqueKey), message.OffsetID(m.StoreHost, m.PhysicalOffset)),
 		Tags: property(message.PropertyTags), Keys: property(message.PropertyKeys), Binary: true,
+		Edge: shorten(string(origin.Of(m.Properties))),
 	}
 	if plain, cut, err := message.DecompressPrefix(m.SysFlag, m.Body, maxPreview); err == nil {
 		text, ok := asText(plain, cut)

@@ -7,13 +7,18 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
 
-const maxMessages = 200 // of one page
+const (
+	maxMessages = 200 // of one page
+	// maxReadMessages ends a page of one edge's messages early. No index has them.
+	maxReadMessages = 10_000
+)
 
 func listMessages(r *request, s store) (any, error) {
 	if key := r.params.Get("key"); key != "" {
@@ -28,25 +33,37 @@ func listMessages(r *request, s store) (any, error) {
 	if err := cmp.Or(badLimit, badStart); err != nil {
 		return nil, err
 	}
-	locations, next, err := s.Older(topic.Name, ends, limit)
-	if err != nil {
-		return nil, err
-	}
-	list := Messages{Items: []Message{}, Cursor: encodeCursor(next)}
-	for _, at := range locations {
-		_, err := s.Visit(topic.Name, at, r.permitted(func(m *message.Message) { list.Items = append(list.Items, summarize(m, at)) }))
-		if err = cmp.Or(err, r.Context().Err()); err != nil {
+	list := Messages{Items: []Message{}}
+	var at query.Location
+	add := r.permitted(func(m *message.Message) { list.Items = append(list.Items, summarize(m, at)) })
+	for read := 0; ends != nil && len(list.Items) < limit && read < maxReadMessages; {
+		var locations []query.Location
+		locations, ends, err = s.Older(topic.Name, ends, limit-len(list.Items))
+		if err != nil {
 			return nil, err
 		}
+		for _, at = range locations {
+			_, err := s.Visit(topic.Name, at, add)
+			if err = cmp.Or(err, r.Context().Err()); err != nil {
+				return nil, err
+			}
+		}
+		if len(locations) == 0 { // Older has reached its own bound
+			break
+		}
+		read += len(locations)
 	}
+	list.Cursor = encodeCursor(ends)
 	return list, nil
 }
 
 // permitted returns a function that calls f only for the messages that the user may get, of a topic that it may read.
+// With the parameter edge, they must also come from that edge.
 func (r *request) permitted(f func(*message.Message)) func(*message.Message) {
-	permit := r.access.PermitOf(r.visitor.User, r.visitor.Addr.Addr(), "")
+	permit, edge := r.access.PermitOf(r.visitor.User, r.visitor.Addr.Addr(), ""), r.params.Get("edge")
 	return func(m *message.Message) {
-		if permit.MayDeliver([]byte(m.Topic), m.Properties) == nil {
+		selected := edge == "" || string(origin.Of(m.Properties)) == edge
+		if selected && permit.MayDeliver([]byte(m.Topic), m.Properties) == nil {
 			f(m)
 		}
 	}

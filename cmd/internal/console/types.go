@@ -198,6 +198,7 @@ type TopicGroup struct {
 
 // Messages is the response to GET STORE/topics/{topic}/messages, the newest first. Its parameters are
 // limit (default 50, at most 200), queue and cursor; or key, which finds up to 64 messages by key or message id.
+// The parameter edge keeps only the messages of that edge. A page may then be short or empty, and still have a cursor.
 type Messages struct {
 	Items  []Message `json:"items"`
 	Cursor string    `json:"cursor,omitempty"` // continues with older messages; left out at the end
@@ -215,6 +216,7 @@ type Message struct {
 	// Preview is the beginning of the body. It is "" if Binary is set.
 	Preview string `json:"preview"`
 	Binary  bool   `json:"binary,omitempty"`
+	Edge    string `json:"edge,omitempty"` // at which it entered Sluice, if an edge has forwarded it
 }
 
 // MessageDetail is the response to GET STORE/topics/{topic}/messages/{queue}/{offset}.

@@ -57,8 +57,8 @@ var metricSections = []metricSection{
 		"decreases, and a name disappears after a day without traffic.\n\n" +
 		"Lag leaves out system groups, and topics that a group's connected members no longer subscribe to. A slave reports lag from its\n" +
 		"copy of the offsets, so leave slaves out of sums.", []string{"broker_"}},
-	{"Fleet", "A master broker serves these, each from its own view. Sums cover the edges that are `online` or `quiet`. Series with the label\n" +
-		"`edge` name at most 20, and none whose value is 0.", []string{"fleet_"}},
+	{"Fleet", "A master broker serves these, each from its own view. Sums leave out the edges that are `unreported`. Series with the label\n" +
+		"`edge` name at most 20 unless their meaning says otherwise, and none whose value is 0.", []string{"fleet_"}},
 	{"Replication", "", []string{"replica_"}},
 	{"Controller, name server and gateway", "", []string{"controller_", "namesrv_", "gateway_"}},
 	{"Sidecar", "Each forwarded topic has five series for each of its upstreams. The label `group` names at most 100, as at a broker.", []string{""}},

@@ -130,11 +130,20 @@ func TestAnEdgeIsRepairedFromTheCore(t *testing.T) {
 		b.see(`section[aria-label="Roll-outs"]`, step.shown)
 	}
 	b.see(`td[data-label="Configuration"]`, "^1-")
+	b.see("main", "shop-1 .* Roll-outs")
 	b.checkLayout("rollouts")
+
+	b.open(core.page("topic?store=broker&name=photos"))
+	b.click("shop-1")
+	b.until(`document.querySelector("input[name=edge]").value === "shop-1"`)
+	b.checkLayout("messages-of-edge")
+	b.click("Edges")
+	b.seeText("Roll-outs")
 
 	shop.Stop()
 	b.click("shop-1")
 	b.see(liveSection, "edge shop-1 is offline")
+	b.see("main", "^shop-1 (reconnecting|stopped) (?!.*No problems)")
 	b.seeFigure("Configuration", "1-....")
 	b.until(onlyRefresh)
 	b.checkLayout("offline-edge")

@@ -14,12 +14,12 @@ const TONES = {
 };
 
 // badge shows a state in the colour of its severity. Any other state is a warning.
-export function badge(state) {
-  const tone = Object.keys(TONES).find((name) => TONES[name].includes(state)) ?? "warning";
+export function badge(state, tone = Object.keys(TONES).find((name) => TONES[name].includes(state)) ?? "warning") {
   return el("span", { class: `badge ${tone}` }, visible(state ?? ""));
 }
 
 export const link = (text, page, parameters) => el("a", { href: href(page, parameters) }, text);
+export const linkButton = (text, page, parameters) => el("a", { class: "button", href: href(page, parameters) }, text);
 export const code = (text) => el("code", {}, visible(text ?? ""));
 export const muted = (...text) => el("span", { class: "muted" }, text);
 export const note = (tone, ...text) => el("p", { class: `note ${tone}` }, el("span", {}, text));

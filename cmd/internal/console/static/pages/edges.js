@@ -4,17 +4,31 @@ import { el } from "../dom.js";
 import { count, duration, plural, size, time, visible } from "../format.js";
 import { changed } from "../route.js";
 import {
-  badge, code, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, sideBySide, table, textColumn, tiles,
+  badge, code, column, filter, heading, link, linkButton, list, listParameters, muted, note, numberColumn, section, sideBySide, table,
+  textColumn, tiles,
 } from "../widgets.js";
 import { commands } from "./commands.js";
-import { liveStatus, visitEdge } from "./liveedge.js";
+import { followPresence, isUnreachable, liveStatus, visitEdge } from "./liveedge.js";
 
 const TONES = { failing: "bad", warning: "warning", notice: "muted" };
+const ABSENT = ["disconnected", "stopped", "quiet"];
+// The commands that an edge's page replaces, and the labels of the buttons that lead there.
+const PAGE_COMMANDS = [[/'sluice dlq [^']*--edge /, "Show the dead letters"], [/'sluice status [^']*--edge /, "Show the live status"]];
 const PATTERNS_SHOWN = 3;
 const SUMMARY_REUSE_MS = 10_000;
 
 const ago = (ns) => `${duration(ns)} ago`;
 const need = (n) => `${n === 1 ? "needs" : "need"} attention`;
+
+const isReconnecting = (e) => e.state === "online" && Boolean(e.closed);
+const isAway = (e) => isReconnecting(e) || ABSENT.includes(e.state);
+
+function stateBadge(e, unreachable) {
+  if (e.revoked) return badge("revoked");
+  if (isReconnecting(e)) return badge("reconnecting");
+  if (e.state === "stopped") return badge(e.state, "muted"); // unlike a roll-out, it has not failed
+  return badge(unreachable && !isAway(e) ? "unreachable" : e.state);
+}
 
 // attention says how many edges need the operator.
 function attention({ edges: all, attention: n, causes, undelivered }, ...more) {
@@ -46,13 +60,19 @@ function causeFilter({ edges: all, causes }, selected) {
     causes.map((c) => choice(c.code, el("span", { class: `dot ${TONES[c.level]}` }), `${c.code} `, el("b", {}, count(c.edges)))));
 }
 
-function firstProblem({ problems }) {
+// advice returns a fix, with a button if the edge's page has what it names.
+function advice(id, fix) {
+  const [, label] = PAGE_COMMANDS.find(([command]) => command.test(fix)) ?? [];
+  return [el("small", {}, fix), Boolean(label) && el("small", {}, linkButton(label, "edge", { id }))];
+}
+
+function firstProblem({ id, problems }) {
   if (!problems) return muted("None");
   const [first, ...others] = problems;
   return [
     el("b", { class: TONES[first.level] }, visible(first.reason)),
     others.length > 0 && muted(` +${count(others.length)}`),
-    first.level !== "notice" && el("small", {}, first.fix),
+    first.level !== "notice" && advice(id, first.fix),
   ];
 }
 
@@ -92,7 +112,6 @@ export async function edges({ parameters }) {
   return [
     heading("Edges", filter(parameters, "Filter by id, address or version")),
     attention(page.totals),
-    rollouts(recent.items),
     causeFilter(page.totals, parameters.cause),
     list(page, parameters, [
       textColumn("Edge", (e) => link(visible(e.id), "edge", { id: e.id })),
@@ -100,32 +119,36 @@ export async function edges({ parameters }) {
       numberColumn("Undelivered", (e) => count(e.undelivered)),
       numberColumn("Volume", (e) => size(e.volume_bytes)),
       numberColumn("Last contact", (e) => ago(e.silent_ns)),
-      column("State", (e) => badge(e.revoked ? "revoked" : e.state)),
+      column("State", (e) => stateBadge(e)),
       column("Version", (e) => e.version && visible(e.version)),
       column("Configuration", (e) => e.config_label),
     ], parameters.cause ? "No edge has this problem now." : "No sidecar has contacted this broker yet."),
     refusedHosts(page.items),
+    rollouts(recent.items),
   ];
 }
 
 // reportedProblems leaves out what the live status shows in more detail.
-function reportedProblems(e, { status }) {
-  const liveCodes = status?.health.items?.map((p) => p.code) ?? [];
+function reportedProblems(e, live) {
+  const liveCodes = live.status?.health.items?.map((p) => p.code) ?? [];
   if (e.problems) {
     return e.problems.filter((p) => !liveCodes.includes(p.code)).map((p) =>
       note(TONES[p.level], el("b", {}, visible(p.reason)), el("br"), muted(`[${visible(p.code)}] ${p.fix}`)));
   }
   if (e.state !== "online") return note("", "It sends no reports here: it is an older release, or reports to another broker.");
+  if (isReconnecting(e)) return note("warning", "It has no connection to this broker at the moment.");
+  if (isUnreachable(e, live)) return note("warning", `It does not respond. Its last contact was ${ago(e.silent_ns)}.`);
   return liveCodes.length === 0 && note("good", "No problems reported.");
 }
 
 export async function edge({ parameters, refresh }) {
   const live = visitEdge(parameters.id, refresh);
   const [e, commandSection] = await Promise.all([get(["edge"], { id: parameters.id }), commands(parameters.id, refresh)]);
+  followPresence(live, isAway(e));
   const reported = e.samples.length > 0;
   const facts = [e.address, e.version && `version ${e.version}`, e.user && `user ${e.user}`].filter(Boolean);
   return [
-    heading(visible(e.id), badge(e.revoked ? "revoked" : e.state), muted(visible(facts.join(" · ")))),
+    heading(visible(e.id), stateBadge(e, isUnreachable(e, live)), muted(visible(facts.join(" · ")))),
     el("section", { "aria-label": "Problems" }, reportedProblems(e, live)),
     liveStatus(e, live),
     commandSection,
@@ -149,7 +172,7 @@ const figures = (e) => [
   ["Backlog", count(e.backlog), e.backlog > 0 && `oldest ${duration(e.oldest_age_ns)}`],
   ["Dead letters", count(e.dead_letters)],
   ["Lost", count(e.loss_mark && (e.lost ?? 0)), plural(e.gaps, "gap record")],
-  ["Forwarding", visible(e.forwarding), e.state !== "online" && "as last reported"],
+  ["Forwarding", visible(e.forwarding), (e.state !== "online" || e.closed) && "as last reported"],
 ];
 
 const rights = ({ topics, topics_unknown: unknown, receive, rate }) => [

@@ -13,7 +13,7 @@ const TIMEOUT_MS = 30_000; // longer than the broker waits for a worker and the 
 const REMOTE_COMMAND = /'(sluice (?:status|dlq|gaps|upstream|reconcile|config show)\b[^']*)'( here\b)?/g;
 const CHANGING_COMMAND = /^sluice \w+ (dismiss|replay|drop|drain|transfer|discard)\b/;
 
-let visit; // of the open page: {id, refresh, ended, loading, at, status, error}
+let visit; // of the open page: {id, refresh, ended, loading, at, status, error, away}
 
 addEventListener("hashchange", () => {
   visit?.ended.abort(); // a browser has few connections, and the next page needs them
@@ -44,6 +44,20 @@ function reload(live) {
   live.refresh();
 }
 
+// followPresence replaces the live data when the edge has left or returned, because they would contradict its state.
+export function followPresence(live, away) {
+  if (live.away === !away) {
+    Object.assign(live, { status: undefined, error: undefined });
+    load(live);
+  }
+  live.away = away;
+}
+
+const isOffline = (error) => /^edge \S+ is offline/.test(error?.message);
+
+// isUnreachable reports whether the last call has not reached the edge, and the core has not heard from it since.
+export const isUnreachable = (e, { error, at }) => isOffline(error) && e.silent_ns / 1e6 > Date.now() - at;
+
 // forCore rewrites the commands in an edge's text for a shell at the core, as far as the edge allows them.
 const forCore = (text, e) => visible(text).replace(REMOTE_COMMAND, (_, command) =>
   (e.remote === "read" && CHANGING_COMMAND.test(command) ? `'${command}' on the edge` : `'${command} --edge ${e.id}'`));
@@ -69,6 +83,7 @@ const omitted = ({ total, items = [] }, command, e) =>
 
 export function liveStatus(e, live) {
   const { status, error, loading } = live;
+  const outdated = isOffline(error) && !live.away && !isUnreachable(e, live);
   const onclick = ({ target }) => {
     target.disabled = true; // at once, so that a double click makes one call
     reload(live);
@@ -79,27 +94,31 @@ export function liveStatus(e, live) {
       status && badge(status.status || "unknown"),
       muted(loading ? "Asking the edge…" : [`as of ${time(live.at)}`, status && ` · up ${duration(status.uptime_ns)}`])),
     outcomeNote(live.id),
-    error && note("warning", `No live status: ${visible(error.message)}`),
+    error && note(outdated ? "" : "warning", outdated ? "The edge has been in contact since. Press Refresh." : `No live status: ${visible(error.message)}`),
     status && details(e, live));
 }
 
-function shortcut({ fix }) {
-  if (fix.includes("sluice dlq")) return "You can also replay dead letters below.";
-  return fix.includes("sluice status dismiss") && "You can also dismiss losses below.";
+const replayAll = (e, live) => change(live, "Replay all", "replay", { all: true }, `Send all dead letters of edge ${e.id} again?`, queued);
+
+// adviceButton returns the button that does what a problem's advice names, or false.
+function adviceButton({ fix }, e, live) {
+  if (fix.includes("sluice dlq")) return offersReplay(live.status.dead_letters) && replayAll(e, live);
+  const question = `Dismiss all losses of edge ${e.id}, including any since the last refresh? This brings no message back.`;
+  return fix.includes("sluice status dismiss") &&
+    change(live, "Dismiss losses", "dismiss", {}, question, (n) => `Dismissed ${plural(n, "problem")}.`);
 }
+
+const offersReplay = (letters) => letters.items?.some((l) => l.state === "refused") ?? letters.total > 0;
 
 function details(e, live) {
   const { status } = live;
   const readOnly = whyReadOnly(e, status);
   const problems = status.health.items ?? [];
-  const question = `Dismiss all losses of edge ${e.id}, including any since the last refresh? This brings no message back.`;
   return [
-    problems.map((p) => problem(withEdgeFlag(p, e), !readOnly && shortcut(p), (text) => forCore(text, e))),
+    problems.map((p) => problem(withEdgeFlag(p, e), !readOnly && adviceButton(p, e, live), (text) => forCore(text, e))),
     omitted(status.health, "status", e),
     problems.length > 0 && muted("A command without --edge needs a shell on the edge, unless the text names another host."),
     readOnly && muted(`Read-only: ${readOnly}.`),
-    !readOnly && problems.some((p) => p.fix.includes("sluice status dismiss")) &&
-      bar(change(live, "Dismiss losses", "dismiss", {}, question, (n) => `Dismissed ${plural(n, "problem")}.`)),
     section("Upstreams", upstreams(status.upstreams.items ?? []), omitted(status.upstreams, "status", e)),
     status.downlinks.total > 0 && section("Downlinks", downlinks(status.downlinks.items ?? [], visible), omitted(status.downlinks, "status", e)),
     deadLetters(e, live, !readOnly),
@@ -109,10 +128,8 @@ function details(e, live) {
 function deadLetters(e, live, mayChange) {
   const { dead_letters: letters, dead_letters_error: error } = live.status;
   const replayable = (l) => mayChange && l.state === "refused";
-  const offersAll = letters.items?.some(replayable) ?? (mayChange && letters.total > 0);
   return el("section", { "aria-label": "Dead letters" },
-    bar(el("h2", {}, "Dead letters"),
-      offersAll && change(live, "Replay all", "replay", { all: true }, `Send all dead letters of edge ${e.id} again?`, queued)),
+    bar(el("h2", {}, "Dead letters"), mayChange && offersReplay(letters) && replayAll(e, live)),
     error && note("warning", `Cannot list them: ${visible(error)}`),
     table(letters.items, [
       column("Id", (l) => `#${l.id}`),

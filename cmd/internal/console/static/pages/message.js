@@ -8,7 +8,8 @@ export async function message({ store, parameters: { topic, queue, offset } }) {
   return [
     heading("Message", muted(link(topic, "topic", { store, name: topic }), `, queue ${m.queue}, offset ${m.offset}`)),
     content(m, {
-      "Message id": m.id, "Stored": time(m.stored), "Created": time(m.born), "Sender": m.born_host, "Size": size(m.size), "Redeliveries": m.reconsumed,
+      "Message id": m.id, ...(m.edge && { "Edge": m.edge }),
+      "Stored": time(m.stored), "Created": time(m.born), "Sender": m.born_host, "Size": size(m.size), "Redeliveries": m.reconsumed,
     }),
   ];
 }

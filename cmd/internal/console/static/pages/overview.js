@@ -2,7 +2,7 @@ import { chart } from "../chart.js";
 import { el } from "../dom.js";
 import { count, drain, duration, plural, size, usage } from "../format.js";
 import { samples } from "../samples.js";
-import { badge, column, heading, link, muted, note, numberColumn, section, sideBySide, table, tiles } from "../widgets.js";
+import { badge, column, heading, link, linkButton, muted, note, numberColumn, section, sideBySide, table, tiles } from "../widgets.js";
 import { fleetSummary } from "./edges.js";
 import { downlinks, upstreams } from "./forwarding.js";
 import { problem } from "./problems.js";
@@ -26,7 +26,7 @@ export async function overview({ node, summary }) {
 function shortcut({ fix }, node) {
   const command = Object.keys(PAGE_OF_COMMAND).find((name) => fix.includes(name));
   const page = PAGE_OF_COMMAND[command];
-  return node.pages.includes(page) && link(`Show the ${page.replace("-", " ")}`, page);
+  return node.pages.includes(page) && linkButton(`Show the ${page.replace("-", " ")}`, page);
 }
 
 function spoolTile(label, spool) {

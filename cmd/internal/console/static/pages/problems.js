@@ -2,17 +2,18 @@
 
 import { el } from "../dom.js";
 import { visible } from "../format.js";
-import { muted } from "../widgets.js";
+import { bar, muted } from "../widgets.js";
 
 const TONES = { notice: "muted", degraded: "warning", refusing: "bad", stuck: "bad" };
 
 export const errorDetail = (detail) => Boolean(detail) && el("details", {}, el("summary", {}, "Detail"), visible(detail));
 
-// problem shows its texts through `show`. The shortcut says where the console does what the advice names.
-export function problem(p, shortcut, show = visible) {
+// problem shows its texts through `show`. The button, if there is one, does what the advice names.
+export function problem(p, button, show = visible) {
   const tone = p.code === "standby" ? "muted" : TONES[p.severity];
   return el("div", { class: `note ${tone}` },
-    el("span", {}, el("b", {}, show(p.sentence)), p.code && [el("br"), muted(show(`[${p.code}] ${p.fix} `)), shortcut]),
+    el("span", {}, el("b", {}, show(p.sentence)), p.code && [el("br"), muted(show(`[${p.code}] ${p.fix}`))]),
+    Boolean(button) && bar(button),
     Boolean(p.command) && el("pre", {}, visible(p.command)),
     errorDetail(p.detail));
 }

@@ -26,12 +26,12 @@ export async function topics(view) {
 }
 
 export async function topic({ store, parameters }) {
-  const { name, key, queue, cursor } = parameters;
+  const { name, key, edge, queue, cursor } = parameters;
   const path = [store, "topics", name];
   const [t, found] = await Promise.all([
     get(path),
     // A user may be allowed to see a topic, but not its messages.
-    get([...path, "messages"], key ? { key } : { queue, cursor, limit: PAGE_SIZE / 2 }).catch((error) => ({ error: error.message })),
+    get([...path, "messages"], key ? { key, edge } : { edge, queue, cursor, limit: PAGE_SIZE / 2 }).catch((error) => ({ error: error.message })),
   ]);
   return [
     heading(t.name, muted(`topic in the ${store}, ${PERMISSIONS[t.permission]}`)),
@@ -53,31 +53,43 @@ export async function topic({ store, parameters }) {
   ];
 }
 
-function messages(store, { name, key, queue, cursor }, found) {
+function whyEmpty({ key, edge }, found) {
+  if (found.error) return found.error;
+  if (key) return `No message${edge ? " of this edge" : ""} has this key or id.`;
+  if (!edge) return "No messages.";
+  return found.cursor ? "This part of the topic has no messages of this edge. Older parts may." : "No messages of this edge.";
+}
+
+function messages(store, parameters, found) {
+  const { name, key, edge, queue, cursor } = parameters;
+  const ofEdge = (m) => m.edge && el("a", { href: changed({ edge: m.edge, cursor: null }), title: "Show only this edge" }, visible(m.edge));
   const step = (text, changes) => el("a", { class: "button", href: changes && changed(changes) }, text);
   return el("section", { "aria-label": "Messages" },
-    bar(el("h2", {}, key ? "Search results" : `Messages${queue ? ` in queue ${queue}` : ""}`), search(key)),
+    bar(el("h2", {}, key ? "Search results" : `Messages${queue ? ` in queue ${queue}` : ""}`), search(parameters)),
     table(found.items, [
       column("Stored", (m) => link(time(m.stored), "message", { store, topic: name, queue: m.queue, offset: m.offset })),
+      found.items?.some((m) => m.edge) && column("Edge", ofEdge),
       textColumn("Body", (m) => (m.binary ? muted("binary") : code(m.preview.slice(0, 120)))),
       textColumn("Keys", (m) => visible(m.keys)),
       textColumn("Tag", (m) => visible(m.tags)),
       numberColumn("Queue", (m) => m.queue),
       numberColumn("Offset", (m) => m.offset),
       numberColumn("Size", (m) => size(m.size)),
-    ], found.error ?? (key ? "No message has this key or id." : "No messages.")),
+    ], whyEmpty(parameters, found)),
     bar(
       step("Newest", Boolean(key || queue || cursor) && { key: null, queue: null, cursor: null }),
       step("Older", Boolean(found.cursor) && { cursor: found.cursor })));
 }
 
-function search(key = "") {
+function search({ key = "", edge = "" }) {
   const onsubmit = (event) => {
     event.preventDefault();
-    location.assign(changed({ key: event.target.elements.key.value.trim(), queue: null, cursor: null }));
+    const typed = (name) => event.target.elements[name].value.trim();
+    location.assign(changed({ key: typed("key"), edge: typed("edge"), queue: null, cursor: null }));
   };
-  const label = "Key or message id";
+  const field = (name, label, value) => el("input", { type: "search", name, placeholder: label, "aria-label": label, value });
   return el("form", { class: "bar end", role: "search", onsubmit },
-    el("input", { type: "search", name: "key", placeholder: label, "aria-label": label, value: key }),
+    field("key", "Key or message id", key),
+    field("edge", "Edge id", edge),
     el("button", {}, "Search"));
 }
