@@ -134,8 +134,9 @@ func TestAnEdgeIsRepairedFromTheCore(t *testing.T) {
 	b.checkLayout("rollouts")
 
 	b.open(core.page("topic?store=broker&name=photos"))
+	b.see(`td[data-label="Edge"] a[title]`, "shop-1")
 	b.click("shop-1")
-	b.until(`document.querySelector("input[name=edge]").value === "shop-1"`)
+	b.until(`document.querySelector("input[name=edge]")?.value === "shop-1"`)
 	b.checkLayout("messages-of-edge")
 	b.click("Edges")
 	b.seeText("Roll-outs")

@@ -60,10 +60,10 @@ function causeFilter({ edges: all, causes }, selected) {
     causes.map((c) => choice(c.code, el("span", { class: `dot ${TONES[c.level]}` }), `${c.code} `, el("b", {}, count(c.edges)))));
 }
 
-// advice returns a fix, with a button if the edge's page has what it names.
+// advice returns a fix, or a button if the edge's page has what it names. That page has the whole advice.
 function advice(id, fix) {
   const [, label] = PAGE_COMMANDS.find(([command]) => command.test(fix)) ?? [];
-  return [el("small", {}, fix), Boolean(label) && el("small", {}, linkButton(label, "edge", { id }))];
+  return el("small", {}, label ? linkButton(label, "edge", { id }) : fix);
 }
 
 function firstProblem({ id, problems }) {

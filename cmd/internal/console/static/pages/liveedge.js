@@ -117,7 +117,8 @@ function details(e, live) {
   return [
     problems.map((p) => problem(withEdgeFlag(p, e), !readOnly && adviceButton(p, e, live), (text) => forCore(text, e))),
     omitted(status.health, "status", e),
-    problems.length > 0 && muted("A command without --edge needs a shell on the edge, unless the text names another host."),
+    problems.some((p) => p.command || p.fix.includes("'sluice ")) &&
+      muted("A command without --edge needs a shell on the edge, unless the text names another host."),
     readOnly && muted(`Read-only: ${readOnly}.`),
     section("Upstreams", upstreams(status.upstreams.items ?? []), omitted(status.upstreams, "status", e)),
     status.downlinks.total > 0 && section("Downlinks", downlinks(status.downlinks.items ?? [], visible), omitted(status.downlinks, "status", e)),
