@@ -86,6 +86,11 @@ func TestAKeepAliveKeepsAListedEdgeInContactAndAddsNone(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e := start(t, t.TempDir(), nil)
 		e.openLanding("t")
+		conn, err := e.client.Conn(t.Context(), e.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.AllowIdle(protocol.KeepAliveTimeout)
 		for _, edge := range []string{"site-7", "stranger", "site-7"} {
 			resp := e.ask(requestWith(protocol.Heartbeat, protocol.FieldKeepAlive, edge, nil))
 			if _, ok := resp.Fields.Get(protocol.FieldKeepAlive); !ok {
@@ -95,6 +100,10 @@ func TestAKeepAliveKeepsAListedEdgeInContactAndAddsNone(t *testing.T) {
 		}
 		if got := e.edges(); len(got) != 1 || got[0].State != fleet.Unreported {
 			t.Errorf("listed: %+v", got)
+		}
+		e.broker.Edges().Touch("site-8", fleet.Peer{})
+		if got, err := fleet.Caller(conn.Call).List(t.Context(), "absent", "site-8"); len(got) != 1 || got[0].ID != "site-8" {
+			t.Errorf("selected: %+v, %v", got, err)
 		}
 	})
 }
