@@ -35,6 +35,10 @@ type entry struct {
 	unreachable bool
 	ordered     lastOrder
 
+	closed, stopped bool          // Edge.Closed and Edge.CleanStop
+	dueBack         time.Duration // when a closed edge becomes absent
+	elsewhereUntil  time.Duration // until then, the edge counts as in contact with another master
+
 	hasLost      bool
 	lostAt       time.Duration // of the last report with a new loss
 	rejectedUser string        // the last other user who reported under this id
@@ -57,9 +61,25 @@ func (e *entry) silence(now time.Duration) (silent time.Duration, quiet bool) {
 	return silent, !e.awaited && silent > e.timeout() && (!e.liveAtSave || now > e.timeout())
 }
 
+func (e *entry) state(now time.Duration) State {
+	silent, quiet := e.silence(now)
+	switch {
+	case (quiet || e.closed) && now < e.elsewhereUntil:
+		return Unreported
+	case quiet:
+		return Quiet
+	case e.closed && now >= e.dueBack && silent >= reconnectGrace:
+		return closedState(e.stopped)
+	case e.figures != nil && now-e.reportedAt <= e.timeout():
+		return Online
+	}
+	return Unreported
+}
+
 // touch records a request.
 func (e *entry) touch(now time.Duration) {
-	if silent, quiet := e.silence(now); quiet {
+	if e.state(now).isAbsent() {
+		silent, _ := e.silence(now)
 		e.history.addEvent(now, "Back after "+FormatAge(silent)+" without contact")
 	}
 	e.contact.Store(int64(now))
@@ -75,6 +95,7 @@ func (e *entry) report(now time.Duration, figures *Figures, user string) (lost b
 		e.history.addEvent(now, reasonFor(codeNewLoss).Reason)
 	}
 	e.figures, e.reportedAt, e.user, e.unreachable = figures, now, user, false
+	e.closed, e.stopped, e.elsewhereUntil = false, false, 0
 	return lost
 }
 
@@ -86,9 +107,10 @@ func (e *entry) setConfig(c Config) {
 }
 
 func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
-	silent, quiet := e.silence(now)
-	edge := Edge{ID: id, State: Unreported, LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user, Awaited: e.awaited}
+	silent, _ := e.silence(now)
+	edge := Edge{ID: id, State: e.state(now), LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user, Awaited: e.awaited}
 	edge.Messages, edge.Bytes = e.messages.Load(), e.bytes.Load()
+	edge.Closed, edge.CleanStop = e.closed, e.stopped
 	if e.address.IsValid() {
 		edge.Address = e.address.String()
 	}
@@ -105,12 +127,6 @@ func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 	}
 	if now-e.rejectedAt < rejectionShown {
 		edge.RejectedUser = e.rejectedUser
-	}
-	switch {
-	case quiet:
-		edge.State = Quiet
-	case e.figures != nil && edge.ReportAge <= e.timeout():
-		edge.State = Online
 	}
 	return edge
 }
