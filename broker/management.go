@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -50,14 +51,41 @@ func (h managementHandlers) call(ctx context.Context, c *remoting.Conn, req *pro
 	call.User = strings.TrimSuffix(operatorOf(c, req)+" for "+call.User, " for ")
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
-	r, err := h.table.Call(ctx, call)
-	if err == nil && r.Status == http.StatusOK && call.Method == http.MethodGet && strings.HasPrefix(call.Path, "/v1/dlq/") {
+	r, err := fleet.Transport(h.table.Call).For(readerOf(h.access, c, req))(ctx, call)
+	if err == nil && r.Status == http.StatusOK && call.ShowsLetter() {
 		err = h.mayReadLetter(c, req, r)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return r.Command(), nil
+}
+
+// readerOf returns which messages the sender of a request may read.
+func readerOf(users *access.Control, c *remoting.Conn, req *protocol.Command) fleet.Reader {
+	peer := edgePeer(c, req)
+	return fleet.Reader{
+		All: users.MayReadAll(peer.User, peer.Addr),
+		Topic: func(name string) bool {
+			return users.MayRequest(peer.User, peer.Addr, protocol.ViewMessageByID, name, "") == nil
+		},
+	}
+}
+
+// withholdQuotes makes the routes of codes remove servers' words from their JSON, unless the user may read all messages.
+func withholdQuotes(table remoting.Table, users *access.Control, codes ...protocol.RequestCode) {
+	for _, code := range codes {
+		route := table[code]
+		serve := route.Handler
+		route.Handler = func(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+			resp, err := serve(ctx, c, req)
+			if err == nil && !readerOf(users, c, req).All {
+				resp.Body = redact.JSON(resp.Body, fleet.WithholdQuotes)
+			}
+			return resp, err
+		}
+		table[code] = route
+	}
 }
 
 // mayReadLetter requires the right on a dead letter's topic for its content.

@@ -86,7 +86,7 @@ func (c *Config) entries() (keys []string, entries map[string]entry) {
 	})
 	byName := strings.NewReplacer(renames...)
 	c.each(func(key string, n *node, v reflect.Value) {
-		e := entry{key: key, shown: shown(n, v), file: c.files[key], given: c.given(key) || !n.hasDef && !v.IsZero()}
+		e := entry{key: key, shown: c.shownAt(key, n, v), file: c.files[key], given: c.given(key) || !n.hasDef && !v.IsZero()}
 		if n.kind == text {
 			e.text = v.String()
 		}

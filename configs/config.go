@@ -39,6 +39,12 @@ type Config struct {
 	mistakes Problems // also among the notes
 	unread   []string // keys whose secrets are out of reach
 
+	written    map[string]string // by full key; see expansion.written
+	unexpanded bool              // see Unexpanded
+
+	overlayBase string
+	hiddenEdits Problems
+
 	tokenErrors map[string]error // by key, of the join tokens that are needed but cannot be used
 }
 

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -35,6 +36,7 @@ type environment struct {
 	overlay    bool // the source is an Overlay
 	values     map[string]string
 	referenced map[string]bool
+	expanded   *redact.Values // may be nil
 }
 
 func newEnvironment(environ []string) *environment {
@@ -49,6 +51,7 @@ func newEnvironment(environ []string) *environment {
 // An expansion records what expanding a value found, apart from the result.
 type expansion struct {
 	file            keyFile // the file whose content belongs to the value
+	written         string  // the value as it is shown with its placeholders; empty if it has none
 	secretReference bool
 	warning         string
 	err             error
@@ -175,6 +178,7 @@ func (e *environment) placeholder(n *node, inside string, depth int) (string, er
 	name, operator, argument := m[1], m[2], m[3]
 	e.referenced[name] = true
 	value, set := e.values[name]
+	e.expanded.Add(value, "${"+name+"}")
 	switch {
 	case operator == ":-":
 		fallback, err := e.substitute(n, argument, depth+1) // marks its variables as referenced even if unused

@@ -15,6 +15,7 @@ import (
 	"github.com/knadh/koanf/v2"
 
 	"github.com/sluicemq/sluice/internal/text/keynames"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
@@ -26,6 +27,7 @@ type Loader struct {
 	Set     []string // key=value, in the order of the command line
 	Outside bool     // of the service: a secret that is out of reach is a note, not a problem
 	Overlay Overlay
+	Values  *redact.Values // collects the expanded variables and the logins; may be nil
 
 	machine *machine // nil: the one that runs the process
 }
@@ -86,6 +88,7 @@ func (l Loader) fileLayers(file []byte) (*layers, error) {
 		schema: newSchema(), tree: map[string]any{}, env: newEnvironment(l.Environ),
 		origins: map[string]Origin{}, expansions: map[string]expansion{}, unknownVariables: map[string]error{},
 	}
+	b.env.expanded = l.Values
 	if err := b.yaml([]byte(DefaultYAML()), Origin{Source: FromDefault}); err != nil {
 		return nil, err
 	}
@@ -139,6 +142,7 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 		return nil, err
 	}
 	c.completeUpstreams(b.expansions, l.Outside)
+	c.collectLogins(l.Values)
 	c.routeToSoleUpstream()
 	c.completeBrokerRoutes()
 	c.addCommandDownlink()
@@ -319,7 +323,7 @@ func (s *source) find(key string) *node {
 // config turns the finished tree into a Config.
 func (b *layers) config() (*Config, error) {
 	b.schema.fillDefaults(b.tree, "", "", b.origins)
-	c := &Config{origins: b.origins, notes: b.notes, unread: b.unread, files: map[string]keyFile{}, tokenErrors: map[string]error{}}
+	c := &Config{origins: b.origins, notes: b.notes, unread: b.unread, files: map[string]keyFile{}, written: map[string]string{}, tokenErrors: map[string]error{}}
 	if err := b.merged().Unmarshal("", c); err != nil {
 		return nil, fmt.Errorf("assemble the configuration: %w", err)
 	}
@@ -327,6 +331,7 @@ func (b *layers) config() (*Config, error) {
 		if e.file.path != "" {
 			c.files[key] = e.file
 		}
+		c.written[key] = e.written
 	}
 	return c, nil
 }

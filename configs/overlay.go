@@ -18,6 +18,9 @@ type Overlay struct {
 	StreamsOnly bool
 	// Fresh is set only while the overlay is first applied. Later, its order to discard a stream could hit other messages.
 	Fresh bool
+	// Base records what the edge's own sources said when an overlay first replaced each key. It is empty, or from
+	// Config.OverlayBase. Later changes of those keys are Config.HiddenEdits.
+	Base string
 }
 
 const overlayKeys = "an overlay can set only log.level and, below sidecar, streams, removed_streams, routes, commands, downlinks, " +
@@ -76,6 +79,7 @@ func (l Loader) parseOverlaid(file []byte) (*Config, error) {
 		c.Sidecar.RemovedStreams.Discard = nil
 	}
 	c.own = own
+	c.findHiddenEdits(l.Overlay, l.File)
 	return c, err
 }
 

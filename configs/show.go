@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/text/keynames"
@@ -26,7 +27,7 @@ type Setting struct {
 func (c *Config) Settings() []Setting {
 	var out []Setting
 	c.each(func(key string, n *node, v reflect.Value) {
-		out = append(out, Setting{keynames.Original(key), shown(n, v), c.origins[key]})
+		out = append(out, Setting{keynames.Original(key), c.shownAt(key, n, v), c.origins[key]})
 	})
 	// An emptied list or table has no keys, and would read back as its default.
 	newSchema().walk("", func(key string, n *node) {
@@ -91,6 +92,21 @@ func eachBelow(n *node, key, upstreamKind string, v reflect.Value, f func(string
 	}
 }
 
+// Unexpanded returns a copy of which Settings, Show and Diff print the placeholders, instead of the variables' values.
+func (c *Config) Unexpanded() *Config {
+	view := *c
+	view.unexpanded = true
+	return &view
+}
+
+// shownAt is shown for the value of a key.
+func (c *Config) shownAt(key string, n *node, v reflect.Value) string {
+	if c.unexpanded && !n.secret && c.written[key] != "" {
+		return c.written[key]
+	}
+	return shown(n, v)
+}
+
 // shown prints a value so that it reads back as the same one.
 func shown(n *node, v reflect.Value) string {
 	if n.secret && v.String() != "" {
@@ -98,11 +114,11 @@ func shown(n *node, v reflect.Value) string {
 	}
 	switch x := v.Interface().(type) {
 	case string:
-		return quoted(withoutSecrets(x))
+		return quoted(n.withoutSecrets(x))
 	case []string:
 		parts := make([]string, len(x))
 		for i, s := range x {
-			parts[i] = quoted(s)
+			parts[i] = quoted(n.withoutSecrets(s))
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
 	default:
@@ -115,6 +131,16 @@ var webURL = regexp.MustCompile(`(?i)^(,\s*)?(http|ws)s?://`)
 
 // nextURL finds the start of each further URL in a list. A comma alone may be part of a password.
 var nextURL = regexp.MustCompile(`,\s*\w+://`)
+
+// withoutSecrets masks the credentials in a value of the key. The first URL of the key url may lack its scheme.
+func (n *node) withoutSecrets(text string) string {
+	const anyScheme = "x://"
+	first, _, _ := strings.Cut(text, "://")
+	if n.name == "url" && strings.Contains(first, "@") {
+		return strings.TrimPrefix(withoutSecrets(anyScheme+text), anyScheme)
+	}
+	return withoutSecrets(text)
+}
 
 // withoutSecrets masks the parts of URLs that may carry a password or a token.
 func withoutSecrets(text string) string {
@@ -136,10 +162,13 @@ func withoutSecrets(text string) string {
 	return out.String()
 }
 
-// quoted puts a text in quotes when YAML flow would read it as something else.
-func quoted(text string) string {
-	text = escapePlaceholders(text)
-	if text == "" || text == "~" || strings.EqualFold(text, "null") || strings.ContainsAny(text, ",[]{}#&*!?|>'\"%@`\r\n\t ") || strings.HasPrefix(text, "-") || strings.HasSuffix(text, ":") {
+// quoted returns the YAML that expands to a text.
+func quoted(text string) string { return yamlScalar(escapePlaceholders(text)) }
+
+// yamlScalar puts a text in quotes when it needs escapes, or YAML flow would read it as something else.
+func yamlScalar(text string) string {
+	unprintable := strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
+	if unprintable || text == "" || text == "~" || strings.EqualFold(text, "null") || strings.ContainsAny(text, ",[]{}#&*!?|>'\"%@` ") || strings.HasPrefix(text, "-") || strings.HasSuffix(text, ":") {
 		return fmt.Sprintf("%q", text)
 	}
 	return text

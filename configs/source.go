@@ -195,6 +195,7 @@ func (s *source) value(n *node, key string, y *yaml.Node, line int) (any, bool) 
 func (s *source) scalar(n *node, key, raw string, line int) (any, bool) {
 	s.origins[key] = s.originOf(line)
 	expanded, ok := s.expand(n, key, raw)
+	s.keepWritten(key, yamlScalar(n.withoutSecrets(raw)))
 	if !ok {
 		return raw, n.secret // outside the service, the reference stands in for the secret
 	}
@@ -214,6 +215,15 @@ func (s *source) expand(n *node, key, raw string) (string, bool) {
 		s.expansions[key] = e
 	}
 	return value, s.proceed(len(raw)+len(value)) && e.err == nil
+}
+
+// keepWritten notes how a value is shown without expanding it, if it has a placeholder.
+func (s *source) keepWritten(key, written string) {
+	if strings.Contains(written, "${") {
+		e := s.expansions[key]
+		e.written = written
+		s.expansions[key] = e
+	}
 }
 
 func (s *source) list(n *node, key string, y *yaml.Node, line int) (any, bool) {
@@ -238,7 +248,7 @@ func (s *source) list(n *node, key string, y *yaml.Node, line int) (any, bool) {
 }
 
 func (s *source) texts(n *node, key string, y *yaml.Node) (any, bool) {
-	out := []string{}
+	out, written := []string{}, []string{}
 	for _, e := range y.Content {
 		e = resolve(e)
 		if e.Kind != yaml.ScalarNode || isNull(e) {
@@ -249,12 +259,14 @@ func (s *source) texts(n *node, key string, y *yaml.Node) (any, bool) {
 		if !ok {
 			return nil, false
 		}
+		written = append(written, yamlScalar(n.withoutSecrets(e.Value)))
 		if names := n.split(item); n.format == "" && n.kind == texts && len(names) > 0 {
 			out = append(out, names...)
 		} else {
 			out = append(out, item)
 		}
 	}
+	s.keepWritten(key, "["+strings.Join(written, ", ")+"]")
 	if n.kind == text {
 		return strings.Join(out, n.separator), true
 	}

@@ -1,6 +1,10 @@
 package configs
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/sluicemq/sluice/internal/text/redact"
+)
 
 // Login returns the user and password of an upstream of any kind, under whichever names they were given.
 func (u Upstream) Login() Login {
@@ -8,6 +12,15 @@ func (u Upstream) Login() Login {
 		User:         cmp.Or(u.User, u.AccessKey),
 		Password:     cmp.Or(u.Password, u.SecretKey),
 		PasswordFile: cmp.Or(u.PasswordFile, u.SecretKeyFile),
+	}
+}
+
+// collectLogins adds the logins of all upstreams to values. At some servers, a user's name is the only credential.
+func (c *Config) collectLogins(values *redact.Values) {
+	for _, u := range c.Forwarding().Upstreams {
+		for _, part := range []string{u.Login().User, u.Login().Password, u.Token} {
+			values.Add(part, masked)
+		}
 	}
 }
 

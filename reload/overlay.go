@@ -38,18 +38,21 @@ func (r *Reloader) SetOverlay(step OverlayStep) (Outcome, error) {
 	good, l := r.running, withOverrides(r.loader, r.running.config.ReplicationOverrides())
 	l.Overlay = step.Overlay
 	l.Overlay.Fresh = step.Check != nil
+	l.Overlay.Base = cmp.Or(step.Overlay.Base, good.overlay.Base) // a new overlay may hide the same edits
 	c, err := l.Parse(good.text)
-	next := version{good.text, step.Overlay, c}
-	switch {
-	case err != nil:
+	if err != nil {
 		return Outcome{}, err
+	}
+	next := version{good.text, step.Overlay, c}
+	next.overlay.Base = c.OverlayBase()
+	switch {
 	case r.process == nil:
 		r.running = next
 		return Outcome{}, nil
 	case step.Check == nil:
 		return Outcome{}, r.applyLocked(next, r.process.Apply)
 	}
-	plan := Plan{Changes: configs.Diff(good.config, c)}
+	plan := Plan{Changes: configs.Diff(good.config.Unexpanded(), c.Unexpanded())} // the core gets it
 	if plan.Effects, err = r.process.Check(good.config, drainingRemoved(good.config, c)); err != nil {
 		return Outcome{Plan: plan}, err
 	}

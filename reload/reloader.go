@@ -267,6 +267,7 @@ func (r *Reloader) applyLocked(next version, apply func(old, next *configs.Confi
 type Plan struct {
 	Changes configs.Changes `json:"changes,omitempty"`
 	Effects []string        `json:"effects,omitempty"` // on stored data
+	Hidden  []string        `json:"hidden,omitempty"`  // the local changes that an overlay keeps from having an effect
 	Refused string          `json:"refused,omitempty"` // why it would not be done
 }
 
@@ -290,6 +291,9 @@ func (r *Reloader) planLocked(l configs.Loader, text []byte) (next version, plan
 		return next, plan, err
 	}
 	plan.Changes = configs.Diff(r.running.config, c)
+	for _, edit := range c.HiddenEdits() {
+		plan.Hidden = append(plan.Hidden, edit.String())
+	}
 	plan.Effects, err = r.process.Check(r.running.config, c)
 	if fixed := configs.CheckReload(r.running.config, c); fixed != nil {
 		err = fixed

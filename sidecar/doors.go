@@ -121,7 +121,7 @@ func httpOptions(o *Options, path *ingest.Path, m *status.Monitor, listeners []n
 		Path: path, Listeners: listeners, TLS: o.HTTP.TLS, Farewell: o.farewell(), Handover: o.Replication != nil,
 		AllowedHosts: o.HTTPHosts, MaxBody: o.HTTP.MaxBody, MaxMessage: o.MaxMessage, Budget: o.Budget, Logger: o.Logger,
 		Health: http.HandlerFunc(m.ServeHealth), Ready: http.HandlerFunc(m.ServeReady),
-		Status: http.HandlerFunc(m.ServeStatus), Metrics: m.Metrics(), Console: o.Console,
+		Status: http.HandlerFunc(m.ServeStatus), Metrics: m.Metrics(), Console: o.Console, Values: o.Values,
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -46,6 +47,7 @@ type Options struct {
 	HTTP          HTTPDoor
 	HTTPHosts     []string            // see web.Options.AllowedHosts
 	Console       http.Handler        // served below /console/ on the HTTP input; it checks its own callers. May be nil
+	Values        *redact.Values      // see web.Options.Values
 	MQTT          mqtt.Options        // shut without Listen; of these three, New sets what leads to other parts
 	Syslog        syslog.Options      // shut without an address
 	Tail          tail.Options        // shut without Sources

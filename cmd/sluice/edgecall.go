@@ -23,8 +23,9 @@ var remoteCommands = []string{"status", "dlq", "gaps", "upstream", "reconcile", 
 
 // A remoteEdge is an edge whose control API a command calls through the core. It is also the value of --edge.
 type remoteEdge struct {
-	id     string
-	client *client.Client
+	id       string
+	client   *client.Client
+	verbatim bool // the command escapes the response itself, as for JSON
 }
 
 func (e *remoteEdge) Type() string { return "string" }
@@ -83,6 +84,8 @@ func addEdgeFlag(cmd *cobra.Command, s streams) {
 		*r.local.process = controlFlags{cmd, cmd.Flag("data").Value.String(), cmd.Flag("instance").Value.String()}
 		return r.with(cmd, func(_ context.Context, c *client.Client) error {
 			edge.client = c
+			edge.verbatim, _ = cmd.Flags().GetBool("json") // not every command has the flag
+			cmd.SetErr(escapingWriter{unescaped(cmd.ErrOrStderr())})
 			return run(cmd, args)
 		})
 	}
@@ -113,7 +116,7 @@ func anyMaster(ctx context.Context, c *client.Client) (master fleet.Caller, err 
 func (e *remoteEdge) call(ctx context.Context, method, path string, in, out any) error {
 	master, err := anyMaster(ctx, e.client)
 	if err == nil {
-		err = fleet.Transport(master.Send).Do(ctx, fleet.Call{Edge: e.id, Method: method, Path: path}, in, out)
+		err = e.printableFrom(master).Do(ctx, fleet.Call{Edge: e.id, Method: method, Path: path}, in, out)
 	}
 	if !fleet.IsOffline(err) {
 		return err
@@ -125,6 +128,23 @@ func (e *remoteEdge) call(ctx context.Context, method, path string, in, out any)
 		return fmt.Errorf("the core lists no edge %s; see 'sluice edge list'", e.id)
 	}
 	return err
+}
+
+// printableFrom returns the transport whose responses have only printable strings, so that no command can pass on a control
+// character, even to a pipe. A message stays as it is.
+func (e *remoteEdge) printableFrom(master fleet.Caller) fleet.Transport {
+	return func(ctx context.Context, c fleet.Call) (fleet.Response, error) {
+		r, err := master.Send(ctx, c)
+		if err != nil || e.verbatim || c.ShowsLetter() {
+			return r, err
+		}
+		return r.Filter(func(field, text string) string {
+			if field == "text" { // a listing
+				return printableLines(text)
+			}
+			return printable(text)
+		})
+	}
 }
 
 // explainOffline adds an edge's last report to the error of a call that has not reached it.
@@ -149,7 +169,7 @@ It must be connected, and have sidecar.remote: read or manage.`,
 	r, asJSON := addReachFlags(cmd, s), addJSONFlag(cmd)
 	count := cmd.Flags().Uint16("lines", 100, "print the last `N` lines; 0 prints all")
 	cmd.RunE = r.runE(func(ctx context.Context, c *client.Client, args []string) error {
-		edge := remoteEdge{client: c}
+		edge := remoteEdge{client: c, verbatim: *asJSON}
 		if err := edge.Set(args[0]); err != nil {
 			return usageError{err}
 		}

@@ -58,6 +58,8 @@ Exit codes: 0 applied, 1 rolled back or no process reached, 2 rejected without a
 		case result.Failed != "":
 			return errors.New(result.Failed)
 		case *asJSON:
+		case len(result.Hidden) > 0:
+			fmt.Fprintln(out, "in force, except for the changes that the overlay hides")
 		case result.Trial != nil && *noWait:
 			fmt.Fprintf(out, "in force, on trial for %s\n", result.Trial.Left.Round(time.Second))
 		case result.Trial != nil:
@@ -117,13 +119,14 @@ Exit codes: 0 a reload would be applied, 1 no process reached, 2 a reload would 
 type planReport struct {
 	Changes configs.Changes `json:"changes"`
 	Effects []string        `json:"effects"`
+	Hidden  []string        `json:"hidden,omitempty"`
 	Refused string          `json:"refused,omitempty"`
 	Trial   *reload.Trial   `json:"trial,omitempty"`
 	Failed  string          `json:"failed,omitempty"`
 }
 
 func planReportOf(plan reload.Plan) planReport {
-	return planReport{Changes: plan.Changes, Effects: plan.Effects, Refused: plan.Refused}
+	return planReport{Changes: plan.Changes, Effects: plan.Effects, Hidden: plan.Hidden, Refused: plan.Refused}
 }
 
 func printPlan(w io.Writer, plan reload.Plan) {
@@ -145,5 +148,8 @@ func printPlan(w io.Writer, plan reload.Plan) {
 	}
 	for _, effect := range plan.Effects {
 		fmt.Fprintln(w, "data:", effect)
+	}
+	for _, edit := range plan.Hidden {
+		fmt.Fprintln(w, "warning:", edit)
 	}
 }

@@ -65,6 +65,8 @@ type Call struct {
 	User    string          `json:"user,omitempty"` // for the logs
 	Timeout time.Duration   `json:"timeout_ns"`
 	Relayed bool            `json:"relayed,omitempty"` // by another master, which asks the others itself
+	// ReadsAll means that the user may read all messages. Otherwise the edge replaces its variables and logins in the response.
+	ReadsAll bool `json:"reads_all,omitempty"`
 }
 
 // Needs returns the least mode that allows the call, or "" if none does.

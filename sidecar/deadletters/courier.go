@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -194,6 +195,6 @@ func (s *Store) refuseAgainLocked(e *entry, reason string) error {
 	s.update(func() { e.refuse(reason) })
 	_ = s.folder.write(e.header, e.stage, record) // on a full disk the file keeps its earlier reason
 	s.o.Logger.Warn("the upstream refuses a replayed message; it stays a dead letter",
-		"upstream", e.Upstream, "topic", e.Topic, "letter", e.ID, "reason", e.Reason)
+		"upstream", e.Upstream, "topic", e.Topic, "letter", e.ID, "reason", redact.Quote(e.Reason))
 	return s.moveLocked(s.stageOfRefused(&m), e)
 }

@@ -54,6 +54,14 @@ func (d *Door) MaySend(c Client, topic string) error {
 	return d.may(c, rights.Topic, topic, rights.Pub)
 }
 
+// MayReadAll reports whether a client may read the messages of every topic. A client without a name causes no denial.
+func (d *Door) MayReadAll(c Client) bool {
+	if c.User == "" {
+		return !d.WantsCredentials()
+	}
+	return d.Authenticate(c) == nil && (d.o.Access == nil || d.o.Access.MayReadAll(c.User, c.Addr.Addr()))
+}
+
 // MayRead is MaySend for reading.
 func (d *Door) MayRead(c Client, topic string) error {
 	err := d.may(c, rights.Topic, topic, rights.Sub)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
@@ -204,7 +205,7 @@ func (f *forwarder) park(ctx context.Context, t *transmission, m *message.Messag
 		err = o.Letters.Park(ctx, f.lane.upstream, m, blockingKey(t.policy, m), rejected.Reason)
 	}
 	if err != nil {
-		return fmt.Errorf("%w at offset %d, refused with %q: %w", errPoison, m.QueueOffset, rejected.Reason, err)
+		return fmt.Errorf("%w at offset %d, refused with %s: %w", errPoison, m.QueueOffset, redact.Quote(rejected.Reason), err)
 	}
 	t.fates = append(t.fates, fate)
 	return nil

@@ -28,6 +28,7 @@ import (
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -79,6 +80,9 @@ type Options struct {
 	// Console is served below /console/, and checks its own callers. Nil: not served.
 	Console http.Handler
 
+	// Values are withheld from the status of a client that may not read all messages. They may be nil.
+	Values *redact.Values
+
 	Health, Ready, Status, Metrics http.Handler // nil: not served
 	Logger                         *slog.Logger
 
@@ -127,7 +131,10 @@ func New(o Options) *Door {
 			d.mux.Handle(pattern, guard(h))
 		}
 	}
-	gate := httpguard.Gate{Check: d.mayWatch, WantsCredentials: d.ingest.WantsCredentials, Refuse: refuse}
+	gate := httpguard.Gate{
+		Check: d.mayWatch, WantsCredentials: d.ingest.WantsCredentials, Refuse: refuse,
+		MayReadAll: func(r *http.Request) bool { return d.ingest.MayReadAll(clientOf(r)) }, Values: o.Values,
+	}
 	mount("GET /healthz", gate.Probe, o.Health)
 	mount("GET /readyz", gate.Probe, o.Ready)
 	mount("GET /v1/status", gate.Private, o.Status)

@@ -25,7 +25,7 @@ func (d *Door) record(r *http.Request, err error) {
 		return
 	}
 	if ingest.Permanent(err) {
-		err = errors.Join(redact(r, err), err) // ingest shows the remark of the first
+		err = errors.Join(withoutQuotations(r, err), err) // ingest shows the remark of the first
 	}
 	d.ingest.Record(err, func() ingest.Attempt {
 		mediaType, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
@@ -45,8 +45,8 @@ func targetOf(r *http.Request) string {
 	return pathSecret.ReplaceAllString(r.URL.Path, "...")
 }
 
-// redact removes from an error what it quotes of the body, the credentials and the values of the query.
-func redact(r *http.Request, err error) error {
+// withoutQuotations removes from an error what it quotes of the body, the credentials and the values of the query.
+func withoutQuotations(r *http.Request, err error) error {
 	public := targetOf(r) + r.Header.Get("Content-Type") + r.Header.Get("Content-Encoding")
 	return invalid("%s", quotation.ReplaceAllStringFunc(protocol.AsError(err).Remark, func(quoted string) string {
 		if text := strings.Trim(quoted, `"`); strings.Contains(public, text) || r.URL.Query().Get(text) != "" {

@@ -53,7 +53,7 @@ func (a *Agent) LogWriter() io.Writer { return &a.recent }
 func (a *Agent) Attach(controlAPI http.Handler, log *slog.Logger) {
 	a.log = log
 	a.routes.Handle("/", controlAPI)
-	a.routes.HandleFunc(fleet.ConfigRoute, func(w http.ResponseWriter, _ *http.Request) { control.Answer(w, Show(a.config.Load())) })
+	a.routes.HandleFunc(fleet.ConfigRoute, func(w http.ResponseWriter, _ *http.Request) { control.Answer(w, Show(a.config.Load().Unexpanded())) })
 	a.routes.HandleFunc(fleet.LogRoute, func(w http.ResponseWriter, r *http.Request) {
 		lines, _ := strconv.Atoi(r.URL.Query().Get("lines")) // 0 means all
 		control.Answer(w, a.recent.last(lines))

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/internal/text/units"
 )
 
@@ -37,6 +38,9 @@ func (a *Agent) Serve(ctx context.Context, c fleet.Call) fleet.Response {
 	}
 	w := &responseBuffer{header: http.Header{}}
 	a.routes.ServeHTTP(w, request)
+	if !c.ReadsAll && !c.ShowsLetter() {
+		w.body = redact.JSON(w.body, a.process.Values().Replace)
+	}
 	r := fleet.NewResponse(cmp.Or(w.status, http.StatusOK), w.body)
 	if w.overflow || len(r.Packed) > fleet.MaxPackedResponse {
 		return fleet.Refusal(http.StatusInsufficientStorage, "the response exceeds %s, or %s compressed; %s", units.Size(fleet.MaxResponse), units.Size(fleet.MaxPackedResponse), advice)

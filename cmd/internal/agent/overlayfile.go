@@ -28,6 +28,7 @@ type savedOverlay struct {
 	Version  fleet.Version `json:"version"`
 	Text     string        `json:"text"`
 	Previous fleet.Version `json:"previous"`
+	Base     string        `json:"base,omitempty"` // see configs.Overlay
 
 	Tried    fleet.Version `json:"tried,omitempty"` // the last roll-out; empty if it has succeeded
 	Attempts int           `json:"attempts,omitempty"`
@@ -49,7 +50,18 @@ func readOverlay(c *configs.Config, storeDir string, fsys segment.FS) (configs.O
 		return configs.Overlay{}, nil
 	}
 	_, err := state.NewFile(cmp.Or(fsys, segment.OS()), filepath.Join(storeDir, OverlayFile), nil).Read(func(data []byte) error { return json.Unmarshal(data, &saved) })
-	return overlayOf(saved.Version, saved.Text), err
+	overlay := overlayOf(saved.Version, saved.Text)
+	overlay.Base = saved.Base
+	return overlay, err
+}
+
+// saveMissingBase completes an overlay that was saved by a release without bases.
+func (o *Overlays) saveMissingBase() {
+	saved, base := *o.saved.Load(), o.agent.config.Load().OverlayBase()
+	if saved.Base == "" && base != "" {
+		saved.Base = base
+		o.save(saved)
+	}
 }
 
 // Overlaid returns the configuration own, which l has loaded, with the overlay that is saved in storeDir. If the overlay
@@ -102,13 +114,19 @@ func (a *Agent) FollowOverlay(ctx context.Context, changed wake.Signal) {
 	}
 }
 
-// Problems returns a problem while the saved overlay is not fully in force.
+// Problems returns the local changes that the overlay hides, and a problem while the saved overlay is not fully in force.
 func (a *Agent) Problems() []health.Problem {
+	var found health.List
+	for _, edit := range a.config.Load().HiddenEdits() {
+		p := health.ConfigNotInForce.Problemf(edit.Key, "the configuration file is not fully in force: %s", edit)
+		p.Fix = "Add the change to the overlay with 'sluice edge apply' at the core, or undo it and run 'sluice reload'."
+		found = append(found, p)
+	}
 	err := a.overlayError.Load()
 	if mode, _ := a.State(); err == nil || mode == fleet.Off {
-		return nil
+		return found
 	}
 	p := health.ConfigNotInForce.Problemf(OverlayFile, "the overlay from the core is not in force, except for streams that fit: %v", *err)
 	p.Fix = "Apply one that fits with 'sluice edge apply' at the core, or correct the edge's file and restart it."
-	return health.List{p}
+	return append(found, p)
 }

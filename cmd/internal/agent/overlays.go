@@ -67,6 +67,7 @@ func (o *Overlays) Run(ctx context.Context) {
 	defer saving.Wait()
 	defer func() { _ = o.saver.Flush() }() // the saver logs a failure
 	saving.Go(func() { o.saver.Loop(ctx) })
+	o.saveMissingBase()
 	for o.ordered.Wait(ctx) {
 		a := o.attempt.Load()
 		o.try(ctx, a.Order)
@@ -107,7 +108,7 @@ func (o *Overlays) try(ctx context.Context, order fleet.Order) {
 		saved.Attempts--
 		defer wake.Sleep(ctx, fleet.TrialPoll)
 	case err == nil:
-		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version}
+		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version, Base: o.agent.config.Load().OverlayBase()}
 		o.agent.overlayError.Store(nil)
 		log.Info("the overlay from the core is in force", "version", order.To)
 	case o.failures[limit] >= limit, saved.Attempts >= maxAttempts:

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -24,6 +25,8 @@ type Process interface {
 	Sidecar() *sidecar.Sidecar
 	// Monitor returns the monitor of that sidecar, or else of its standby.
 	Monitor() *status.Monitor
+	// Values returns the variables and logins of the process's configurations.
+	Values() *redact.Values
 	// RetryUpstreams makes the sidecar contact its upstreams at once, which also reports the edge's state to the core.
 	RetryUpstreams()
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -41,6 +42,7 @@ type Options struct {
 	Replicas      func() Replicas
 	// Unavailable returns why the slot of a store is empty, or a standby has no list of edges.
 	Unavailable func(store string) error
+	Values      *redact.Values // withheld from users who may not read all messages; may be nil
 	Logger      *slog.Logger
 }
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/internal/observe/console/source"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 )
@@ -17,11 +18,11 @@ import (
 // maxSelectionBytes bounds the body of a replay or drop.
 const maxSelectionBytes = 64 << 10
 
-// hideUnreadable clears the message's id and key of each letter whose topic the user may not read.
+// hideUnreadable clears the message's id and key, and the server's words, of each letter whose topic the user may not read.
 func (r *request) hideUnreadable(letters []deadletters.Letter) {
 	for i := range letters {
 		if l := &letters[i]; !r.may(protocol.ViewMessageByID, l.Topic, "") {
-			l.MessageID, l.Key = "", ""
+			l.MessageID, l.Key, l.Reason = "", "", redact.Reason(l.Reason)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (c *Console) withEdge(h func(context.Context, *remoteEdge) (any, error)) ha
 		ctx, cancel := context.WithTimeout(r.Context(), edgeTimeout)
 		defer cancel()
 		user := cmp.Or(c.userName(r.visitor), r.visitor.Addr.Addr().String())
-		return h(ctx, &remoteEdge{Edge: detail.Edge, request: r, user: user, send: table.Call})
+		return h(ctx, &remoteEdge{Edge: detail.Edge, request: r, user: user, send: fleet.Transport(table.Call).For(r.reader())})
 	})
 }
 
@@ -94,7 +94,6 @@ func (e *remoteEdge) deadLetters(ctx context.Context, upstreams []deadletters.Up
 		if err := e.call(ctx, http.MethodPost, "/v1/dlq/list", deadletters.Selection{State: state}, &some); err != nil {
 			return all, err
 		}
-		e.request.hideUnreadable(some.Items)
 		all.Items = append(all.Items, some.Items[:min(free, len(some.Items))]...)
 		all.Total += some.Total - counts[state] // the list is newer than the status
 	}

@@ -6,14 +6,17 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/observe/console/source"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
@@ -53,6 +56,29 @@ func (r *request) may(code protocol.RequestCode, topic, group string) bool {
 // requireStatus requires the right to read the node's statistics.
 func (r *request) requireStatus() error { return r.require(protocol.GetBrokerRuntimeInfo, "", "") }
 
+// reader returns which messages the user may read.
+func (r *request) reader() fleet.Reader {
+	return fleet.Reader{
+		All:   r.access.MayReadAll(r.visitor.User, r.visitor.Addr.Addr()),
+		Topic: func(name string) bool { return r.may(protocol.ViewMessageByID, name, "") },
+	}
+}
+
+// contentPath matches the routes that show messages. Their handlers check the right on each topic.
+var contentPath = regexp.MustCompile(`messages|dead-letters|commands|edge/live`)
+
+// withholding returns a handler whose responses have no server's words, variable or login, unless the user may read all messages.
+func (c *Console) withholding(h handler) handler {
+	return func(r *request) (any, error) {
+		body, err := h(r)
+		if err != nil || r.reader().All {
+			return body, err
+		}
+		text, err := json.Marshal(body)
+		return json.RawMessage(redact.JSON(text, c.o.Values.Withhold)), err
+	}
+}
+
 // workers bounds the requests that hold a response in memory.
 type workers chan struct{}
 
@@ -72,6 +98,9 @@ func (w workers) acquire(ctx context.Context) error {
 func (w workers) release() { <-w }
 
 func (c *Console) route(pool workers, method, path string, h handler) {
+	if !contentPath.MatchString(path) {
+		h = c.withholding(h)
+	}
 	c.api.HandleFunc(apiPrefix+path, func(w http.ResponseWriter, r *http.Request) {
 		params, err := c.checkRequest(w, r, method)
 		if err == nil {

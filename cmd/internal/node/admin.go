@@ -78,7 +78,10 @@ func requireCertificate(next http.Handler) http.HandlerFunc {
 
 // mountAdmin adds the monitoring routes of the control API, and none of its operator calls.
 func (n *Node) mountAdmin() {
-	gate := httpguard.Gate{Check: n.mayWatch, WantsCredentials: func() bool { return n.auth.control.Authenticates() }, Refuse: refuseWatcher}
+	gate := httpguard.Gate{
+		Check: n.mayWatch, WantsCredentials: func() bool { return n.auth.control.Authenticates() }, Refuse: refuseWatcher,
+		MayReadAll: n.mayReadAll, Values: n.options.Loader.Values,
+	}
 	n.admin.Handle("GET /healthz", gate.Probe(&n.routes))
 	n.admin.Handle("GET /readyz", gate.Probe(&n.routes))
 	n.admin.Handle("GET /v1/status", gate.Private(&n.routes))
@@ -119,6 +122,15 @@ func (n *Node) mayWatch(r *http.Request) error {
 		return err
 	}
 	return nil
+}
+
+// mayReadAll reports whether a visitor may read all messages. Unlike mayWatch, it needs a password on this host too.
+func (n *Node) mayReadAll(r *http.Request) bool {
+	v, users := httpguard.VisitorOf(r), n.auth.control
+	if v.User == "" {
+		return !users.Authenticates()
+	}
+	return users.SignIn(access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr()) == nil && users.MayReadAll(v.User, v.Addr.Addr())
 }
 
 func refuseWatcher(w http.ResponseWriter, r *http.Request, err error) {

@@ -4,6 +4,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -25,6 +26,8 @@ func (p agentProcess) ForwardingSettings(c *configs.Config) sidecar.Settings {
 }
 
 func (p agentProcess) Monitor() *status.Monitor { return p.sidecar.Load().Monitor }
+
+func (p agentProcess) Values() *redact.Values { return p.options.Loader.Values }
 
 func (p agentProcess) RetryUpstreams() { p.retryUpstreams() }
 

@@ -21,7 +21,7 @@ func (n *Node) openConsole(c *configs.Config) {
 	n.console = console.New(console.Options{
 		Version: version.Get().Version, Host: host, Roles: c.Roles, Replicated: isReplicated || c.Has(configs.RoleController),
 		Access: n.auth.control, Sidecar: &n.sidecar, Broker: &n.broker, Logger: n.log.With("part", "console"),
-		Cluster: c.Broker.Cluster, Report: n.monitor.Report, Summary: n.monitor.Summary,
+		Cluster: c.Broker.Cluster, Report: n.monitor.Report, Summary: n.monitor.Summary, Values: n.options.Loader.Values,
 		Replicas: func() console.Replicas { return n.replicas(replicated) },
 		Unavailable: func(store string) error {
 			if isReplicated && store == replicated {

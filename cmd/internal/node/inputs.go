@@ -108,7 +108,7 @@ func rocketMQPort(s *sidecar.Sidecar, _ listen.Network) string { return s.Rocket
 
 func configureHTTP(n *Node, o *sidecar.Options, d *configs.Doors, tlsConfig *tls.Config) {
 	o.HTTP = sidecar.HTTPDoor{Listen: d.HTTP.Listen, Unix: unixSocket(d.HTTP.Unix), MaxBody: int64(d.HTTP.MaxBody), TLS: tlsConfig}
-	o.HTTPHosts, o.Console = d.HTTP.AllowedHosts, n.sidecarConsole(&d.HTTP)
+	o.HTTPHosts, o.Console, o.Values = d.HTTP.AllowedHosts, n.sidecarConsole(&d.HTTP), n.options.Loader.Values
 }
 
 func httpPort(s *sidecar.Sidecar, _ listen.Network) string { return s.HTTPAddr() }

@@ -29,6 +29,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
@@ -117,6 +118,7 @@ func Open(o Options) (*Node, error) {
 
 // load returns a node that has its configuration and logger, and nothing open.
 func load(o Options) (*Node, error) {
+	o.Loader.Values = new(redact.Values)
 	reloader, err := reload.Open(reload.Options{Loader: o.Loader, LastGood: o.LastGood})
 	if err != nil {
 		return nil, ConfigError{err}

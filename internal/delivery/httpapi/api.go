@@ -113,7 +113,8 @@ const (
 // A Report is the meaning of a 2xx response. Its texts may quote the server, unfiltered.
 type Report struct {
 	Outcome Outcome
-	Reason  string // for Unconfirmed and PartlyRejected, a clause that can follow "but"; for WebPage, its text
+	Reason  string // for Unconfirmed and PartlyRejected, a clause that can follow "but"
+	Text    string // the server's own words, which follow Reason; for WebPage, its text
 	Items   []Item // for Itemized
 }
 
@@ -128,17 +129,17 @@ func (a *API) Confirm(r *Request, resp Response) Report {
 	if mayBePage(resp.Header, body) {
 		text, err := io.ReadAll(body)
 		if isPage(text) || resp.Redirected && (err != nil || markup.Match(text)) {
-			return Report{Outcome: WebPage, Reason: Text(resp.Header, text)}
+			return Report{Outcome: WebPage, Text: Text(resp.Header, text)}
 		}
 		resp.Body = io.MultiReader(bytes.NewReader(text), body)
 	}
 	return a.confirm(r, &resp)
 }
 
-// quote returns a body as the end of a reason.
-func quote(body []byte) string {
-	if len(body) == 0 {
-		return ""
+// saying returns the report with a body as its Text.
+func (r Report) saying(body []byte) Report {
+	if len(body) > 0 {
+		r.Reason, r.Text = r.Reason+"; it says", string(body)
 	}
-	return "; it says: " + string(body)
+	return r
 }

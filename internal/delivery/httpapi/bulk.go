@@ -182,9 +182,9 @@ func matchResults(actions []Action, s *summary) Report {
 	case matched && !s.hasErrors(), string(s.errors) == "false" && !failed && !tooFew:
 		return Report{Outcome: Confirmed}
 	case s.incomplete:
-		return unconfirmed(incompleteBody + quote(s.start))
+		return unconfirmed(incompleteBody).saying(s.start)
 	}
-	return unconfirmed("without a result for each action" + quote(s.start))
+	return unconfirmed("without a result for each action").saying(s.start)
 }
 
 // asElasticsearch returns a success with the header without which Elasticsearch's clients raise an error.

@@ -20,7 +20,7 @@ func confirmWithoutContent(_ *Request, resp *Response) Report {
 	case err != nil:
 		return unconfirmed(incompleteBody)
 	case resp.Status > http.StatusNoContent, len(body) > 0 && string(body) != "{}":
-		return unconfirmed("a success is 204 without a body" + quote(body))
+		return unconfirmed("a success is 204 without a body").saying(body)
 	}
 	return Report{Outcome: Confirmed}
 }

@@ -56,7 +56,7 @@ func confirmExport(_ *Request, resp *Response) Report {
 	case (isProtobuf(resp.Header) || body[0] == partialSuccessTag) && eachField(body, func(field) {}):
 		return readPartialSuccess(body).report()
 	}
-	return unconfirmed("that is no response of OTLP" + quote(body))
+	return unconfirmed("that is no response of OTLP").saying(body)
 }
 
 // A partialSuccess has the same field numbers for all signals. With a count of 0 it is a warning.
@@ -75,7 +75,7 @@ func (p partialSuccess) report() Report {
 	if p.rejected == 0 {
 		return Report{Outcome: Confirmed}
 	}
-	return Report{Outcome: PartlyRejected, Reason: fmt.Sprintf("with a partial success: %d rejected: %s", p.rejected, p.message)}
+	return Report{Outcome: PartlyRejected, Reason: fmt.Sprintf("with a partial success: %d rejected", p.rejected), Text: string(p.message)}
 }
 
 // rejectsAny reads a partial success in JSON, in which the name of the count depends on the signal.

@@ -64,9 +64,9 @@ func (s *summary) hasErrors() bool {
 func (s *summary) report() Report {
 	switch {
 	case rejectsAny(s.partialSuccess):
-		return Report{Outcome: PartlyRejected, Reason: "with a partial success: " + string(s.partialSuccess)}
+		return Report{Outcome: PartlyRejected, Reason: "with a partial success", Text: string(s.partialSuccess)}
 	case s.hasErrors():
-		return unconfirmed(`with "errors": ` + string(s.errors))
+		return Report{Outcome: Unconfirmed, Reason: `with "errors"`, Text: string(s.errors)}
 	}
 	return Report{Outcome: Confirmed}
 }

@@ -1,6 +1,11 @@
 package httpguard
 
-import "net/http"
+import (
+	"bytes"
+	"net/http"
+
+	"github.com/sluicemq/sluice/internal/text/redact"
+)
 
 // A Gate guards the routes that tell about a node: its status, metrics and probes.
 type Gate struct {
@@ -10,6 +15,10 @@ type Gate struct {
 	WantsCredentials func() bool
 	// Refuse responds with an error of Check.
 	Refuse func(http.ResponseWriter, *http.Request, error)
+	// MayReadAll reports whether the sender of a request may read all messages.
+	MayReadAll func(*http.Request) bool
+	// Values are withheld from other senders, as are servers' words. They may be nil.
+	Values *redact.Values
 }
 
 // Private serves only the visitors that pass Check.
@@ -19,7 +28,7 @@ func (g Gate) Private(h http.Handler) http.HandlerFunc {
 			g.Refuse(w, r, err)
 			return
 		}
-		h.ServeHTTP(w, r)
+		g.serve(h, w, r)
 	}
 }
 
@@ -28,10 +37,35 @@ func (g Gate) Private(h http.Handler) http.HandlerFunc {
 func (g Gate) Probe(h http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if v := VisitorOf(r); !v.Near && v.User == "" && g.WantsCredentials() || g.Check(r) != nil {
-			w = Bodiless(w)
+			h.ServeHTTP(Bodiless(w), r)
+			return
 		}
-		h.ServeHTTP(w, r)
+		g.serve(h, w, r)
 	}
+}
+
+// serve withholds what the visitor may not see of a JSON response.
+func (g Gate) serve(h http.Handler, w http.ResponseWriter, r *http.Request) {
+	if g.MayReadAll(r) {
+		h.ServeHTTP(w, r)
+		return
+	}
+	buffer := &jsonBuffer{ResponseWriter: w}
+	h.ServeHTTP(buffer, r)
+	_, _ = w.Write(redact.JSON(buffer.body.Bytes(), g.Values.Withhold)) // fails when the client has gone
+}
+
+// A jsonBuffer keeps a body that is JSON, and passes any other on.
+type jsonBuffer struct {
+	http.ResponseWriter
+	body bytes.Buffer
+}
+
+func (b *jsonBuffer) Write(p []byte) (int, error) {
+	if b.Header().Get("Content-Type") == "application/json" {
+		return b.body.Write(p)
+	}
+	return b.ResponseWriter.Write(p)
 }
 
 // Bodiless returns a writer that sends the status code and headers, and discards the body.

@@ -77,6 +77,9 @@ func knownCause(chain []string) (plain string, known bool) {
 func findPhrase(chain []string) (*phrase, string) {
 	for n := 1; n <= min(2, len(chain)); n++ {
 		text := advice.ReplaceAllString(strings.Join(chain[len(chain)-n:], separator), "")
+		if words, quoted := strings.CutPrefix(text, "«"); quoted {
+			text = clauses(strings.TrimSuffix(words, "»"))[0]
+		}
 		for i := range phrases {
 			if phrases[i].clause.MatchString(text) {
 				return &phrases[i], text

@@ -27,12 +27,12 @@ var (
 		`(route of|call|[A-Z0-9_]+ to) \S+|NO_PERMISSION|SYSTEM_ERROR|SERVICE_NOT_AVAILABLE)$`)
 	// circumstance matches a clause without which a known cause would point at the wrong host or action.
 	circumstance = regexp.MustCompile(`rolled back|cannot reach|through the proxy|advertised\.listeners`)
-	// advice matches the end of a clause that says what to do or what follows.
-	advice = regexp.MustCompile(`; \w+ .*`)
+	// advice matches the end of a clause that says what to do or what follows, unless that is inside a server's words.
+	advice = regexp.MustCompile(`; \w+ [^»]*$`)
 	// position matches the file and line with which a mistake in a configuration begins.
 	position = regexp.MustCompile(`^\S+:\d+$`)
 	// token matches a separator, or a quotation or parenthesis, inside which there is none.
-	token = regexp.MustCompile(`"(\\.|[^"\\])*"|\([^()]*\)|` + separator)
+	token = regexp.MustCompile(`"(\\.|[^"\\])*"|«[^»]*»?|\([^()]*\)|` + separator)
 )
 
 // Explain returns the problem as one sentence: what has failed, and the plain reason.
@@ -107,5 +107,9 @@ func clauses(chain string) (found []string) {
 			start = at[1]
 		}
 	}
-	return append(found, chain[start:])
+	last := chain[start:]
+	if strings.LastIndex(last, "«") > strings.LastIndex(last, "»") { // the chain was cut off inside a server's words
+		last += "»"
+	}
+	return append(found, last)
 }

@@ -87,7 +87,7 @@ func finality(item httpapi.Item) int {
 
 // itemError classifies a failed item like a response with its status.
 func (r *request) itemError(resp *response, item httpapi.Item, warning string) error {
-	cause := cmp.Or(r.d.client.printable(item.Cause), http.StatusText(item.Status))
+	cause := cmp.Or(r.d.client.quote(item.Cause), http.StatusText(item.Status))
 	text := fmt.Sprintf("%s, but has not stored a document: %s%s", resp.text, cause, warning)
 	return classify(&response{status: item.Status, text: text}, indexSettings)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/text/redact"
 )
 
 const maxRedirects = 3
@@ -232,13 +233,16 @@ func (c *client) finish(call call, resp *reply, location *url.URL) *response {
 		r.text += fmt.Sprintf(" to a path at %s, which is not followed; if that is no login page, set url to the new address",
 			c.printable(location.Scheme+"://"+location.Host))
 	default:
-		r.text = strings.TrimSuffix(r.text+": "+c.printable(httpapi.Text(r.header, resp.start)), ": ")
+		r.text = strings.TrimSuffix(r.text+": "+c.quote(httpapi.Text(r.header, resp.start)), ": ")
 	}
 	if r.status == http.StatusUnauthorized {
 		c.pool.link.Revoked(c.pool.address, r)
 	}
 	return r
 }
+
+// quote returns a printable text that may repeat a message, marked as such.
+func (c *client) quote(text string) string { return redact.Quote(c.printable(text)) }
 
 // printable returns the start of a text from the server, on one line and without secrets.
 func (c *client) printable(text string) string {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
+	"github.com/sluicemq/sluice/internal/text/redact"
 )
 
 // This file tells a delivery from the login page of a portal or a proxy, which also has status 200. An API never responds
@@ -25,7 +26,7 @@ func (r *request) checkPage(resp *response) error {
 	const advice = "check url, and whether the network or a proxy wants a login"
 	d, source, page := r.d, r.t.Source, resp.Outcome == httpapi.WebPage
 	refuse := func(detail string) error {
-		return fmt.Errorf("%w, but with a web page (%.80q)%s", resp, d.client.printable(resp.Reason), detail)
+		return fmt.Errorf("%w, but with a web page (%s)%s", resp, redact.Quote(fmt.Sprintf("%.80s", d.client.printable(resp.Text))), detail)
 	}
 	switch {
 	case page && resp.redirected:

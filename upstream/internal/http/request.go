@@ -6,6 +6,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 // largeBody is a size from which a server may close the connection in place of a 413.
@@ -82,7 +83,7 @@ func (r *request) settle() error {
 		err = fmt.Errorf("%w, but is not the sidecar that has opened the cursor", resp)
 	}
 	if err == nil && r.target != "" {
-		resp.text = d.client.printable(r.target) + ": " + resp.text
+		resp.text = d.client.quote(r.target) + ": " + resp.text
 	}
 	if err == nil && resp.ok() {
 		err = r.checkPage(resp)
@@ -130,7 +131,7 @@ func (r *request) judge(resp *response) error {
 		return r.judgeItems(resp)
 	}
 	r.mark(forward.Unknown)
-	resp = resp.but(r.d.client.printable(resp.Reason))
+	resp = resp.but(resp.Reason + health.Because(r.d.client.quote(resp.Text)))
 	switch {
 	case resp.Outcome != httpapi.PartlyRejected:
 		return r.refusal(resp)

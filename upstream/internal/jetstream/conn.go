@@ -77,7 +77,7 @@ func newNATSConn(s *Driver, nc *nats.Conn, socket *queuedConn) (*natsConn, error
 	c.guests = guests{arrived: wake.NewSignal(), all: map[chan struct{}]func(error){}}
 	c.writer <- newEncoder()
 	c.batchLimit.Store(int64(min(defaultBatchLimit, s.o.MaxPending)))
-	nc.SetClosedHandler(func(*nats.Conn) { c.close(cmp.Or(nc.LastError(), nats.ErrConnectionClosed)) })
+	nc.SetClosedHandler(func(*nats.Conn) { c.close(cmp.Or(quoteServer(nc.LastError()), nats.ErrConnectionClosed)) })
 	nc.SetErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.serverError(err) })
 	answers, err := nc.Subscribe(c.inbox+"*", c.receive)
 	if err == nil {

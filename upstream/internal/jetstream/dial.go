@@ -99,9 +99,9 @@ func (s *Driver) dialServer(ctx context.Context, server natsServer, wrap func(ne
 		return nil, fmt.Errorf("cannot parse the URL of %s", withoutUsers(server.url)) // err quotes the password
 	}
 	if errors.Is(err, nats.ErrNoServers) {
-		err = cmp.Or(dialErr, err) // the library hides a refused connection
+		return nil, cmp.Or(dialErr, err) // the library hides a refused connection
 	}
-	return nc, err
+	return nc, quoteServer(err)
 }
 
 type dialFunc func(address string) (net.Conn, error)

@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/text/redact"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 )
@@ -97,6 +98,9 @@ func rejection(err error) *forward.RejectedError {
 // Explain classifies the failure of a publish.
 func (p *publication) Explain(err error) error {
 	api, answered := errors.AsType[*natsjs.APIError](err)
+	if answered {
+		err = redact.QuoteIn(err, api.Description)
+	}
 	switch {
 	case errors.Is(err, forward.ErrRestart):
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/text/redact"
 )
 
 // loginErrors end a handshake until someone changes credentials or settings.
@@ -17,12 +18,25 @@ var loginErrors = []error{
 	nats.ErrNkeysNotSupported, nats.ErrSecureConnRequired, nats.ErrSecureConnWanted,
 }
 
+func isLoginError(err error) bool {
+	return slices.ContainsFunc(loginErrors, func(known error) bool { return errors.Is(err, known) })
+}
+
+// quoteServer marks the text of a server's -ERR, which the library passes on after a prefix. The loginErrors have fixed texts.
+func quoteServer(err error) error {
+	if err == nil || isLoginError(err) {
+		return err
+	}
+	_, words, _ := strings.Cut(err.Error(), "nats: ")
+	return redact.QuoteIn(err, words)
+}
+
 // observeLogin tells the Link the result of a handshake with the server at address.
 func (s *Driver) observeLogin(address string, err error) {
 	switch {
 	case err == nil:
 		s.link.Accepted(address)
-	case link.IsCertificateError(err), slices.ContainsFunc(loginErrors, func(known error) bool { return errors.Is(err, known) }):
+	case link.IsCertificateError(err), isLoginError(err):
 		s.link.Rejected(address, err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/text/redact"
 )
 
 // errorOf returns nil for the code 0. A broker's own text is quoted.
@@ -29,8 +30,14 @@ type codeError struct {
 	text string
 }
 
-func (e *codeError) Error() string { return fmt.Sprintf("%s: %.300q", e.code.Message, e.text) }
+func (e *codeError) Error() string { return e.code.Message + ": " + serverText(e.text) }
 func (e *codeError) Unwrap() error { return e.code }
+
+// serverText returns the start of a broker's text, escaped and marked as foreign.
+func serverText(text string) string {
+	escaped := fmt.Sprintf("%.300q", text)
+	return redact.Quote(escaped[1 : len(escaped)-1])
+}
 
 // hasCode reports whether a broker has responded with one of the codes.
 func hasCode(err error, codes ...*kerr.Error) bool {

@@ -129,7 +129,7 @@ func (c *conn) logIn(ctx context.Context, mechanism sasl.Mechanism) error {
 		}
 	}
 	if err != nil {
-		return rejected(fmt.Errorf("%.200q", err.Error()))
+		return rejected(errors.New(serverText(err.Error())))
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/text/redact"
 )
 
 const (
@@ -194,7 +195,7 @@ func upgrade(conn net.Conn, s *server) (io.ReadWriter, error) {
 	case link.IsCertificateError(err):
 		return nil, err
 	case err != nil:
-		return nil, fmt.Errorf("the WebSocket handshake fails: %s", serverText(err.Error()))
+		return nil, fmt.Errorf("the WebSocket handshake fails: %s", redact.Quote(serverText(err.Error())))
 	}
 	return &wsstream.Stream{WS: ws}, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/text/redact"
 )
 
 // A reasonCode is one of MQTT 5 (section 2.4).
@@ -68,7 +69,7 @@ type reason struct {
 func (r reason) String() string {
 	s := fmt.Sprintf("%s (0x%02X)", cmp.Or(reasonNames[r.code], "unknown reason"), byte(r.code))
 	if r.text != "" {
-		s += ": " + r.text
+		s += ": " + redact.Quote(r.text)
 	}
 	return s
 }

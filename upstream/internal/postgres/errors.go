@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/text/redact"
 )
 
 // Error codes (SQLSTATE), and the classes that are their first two characters.
@@ -39,7 +40,7 @@ func (e *serverError) Error() string { return describe(e.PgError) }
 
 // describe returns a response in one line, without the details that quote a row.
 func describe(e *pgconn.PgError) string {
-	return strings.Join(strings.Fields(fmt.Sprintf("%.300s (SQLSTATE %.5s)", e.Message, e.Code)), " ")
+	return strings.Join(strings.Fields(fmt.Sprintf("%s (SQLSTATE %.5s)", redact.Quote(fmt.Sprintf("%.300s", e.Message)), e.Code)), " ")
 }
 
 func classOf(e *pgconn.PgError) string { return e.Code[:min(2, len(e.Code))] }
@@ -66,7 +67,11 @@ type connectionError struct {
 }
 
 func (e *connectionError) Error() string {
-	return fmt.Sprintf("the connection to PostgreSQL at %s has failed: %v", e.address, e.err)
+	cause := e.err.Error()
+	if response, ok := errors.AsType[*pgconn.PgError](e.err); ok {
+		cause = describe(response)
+	}
+	return fmt.Sprintf("the connection to PostgreSQL at %s has failed: %s", e.address, cause)
 }
 
 func (e *connectionError) Unwrap() error { return e.err }

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/pgtarget"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/text/redact"
 )
 
 // neutralSettings override each setting that pgconn would take from a PG* variable or a file in the home directory,
@@ -89,7 +90,7 @@ func (p *pool) loginFailed(err error) error {
 	} else if failed, ok := errors.AsType[*pgconn.ConnectError](err); ok {
 		err = failed.Unwrap()
 	}
-	err = fmt.Errorf("cannot log in to PostgreSQL at %s as %s: %w", p.url.Address(), p.url.User, err)
+	err = fmt.Errorf("cannot log in to PostgreSQL at %s as %s: %w", p.url.Address(), redact.Quote(p.url.User), err)
 	if rejected {
 		p.link.Rejected(p.url.Address(), err)
 	}

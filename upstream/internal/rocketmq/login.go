@@ -32,7 +32,7 @@ func (o loginObserver) observe(addr string, request protocol.RequestCode, resp *
 			o.link.Accepted(addr)
 		}
 	case protocol.NoPermission, protocol.SystemError:
-		if cause := resp.Err().Error(); loginRemark.MatchString(cause) {
+		if cause := responseError(resp).Error(); loginRemark.MatchString(cause) {
 			// Only the text is kept. A failed dial must not look like a response.
 			o.link.Revoked(addr, fmt.Errorf("%s has rejected the login: %.500s", addr, cause))
 		}

@@ -202,7 +202,7 @@ func (p *plainSend) checkStored(resp *protocol.Command) error {
 		p.response.Unconfirmed = true
 		return nil
 	}
-	return resp.Err()
+	return responseError(resp)
 }
 
 // handleFailure returns nil if a different request should be tried at once, a RejectedError if one

@@ -102,7 +102,7 @@ func (r *request) response() (stored int, err error) {
 		stored = int(h.Landed)
 		r.s.noteRate(resp)
 	}
-	err = resp.Err()
+	err = responseError(resp)
 	switch {
 	case stored < 0 || stored > len(r.slots) || (err == nil) != (stored == len(r.slots)):
 		return 0, fmt.Errorf("broker %s responds with %s for %d of %d messages", r.conn.addr, resp.ResponseCode(), stored, len(r.slots))

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -30,6 +31,16 @@ const (
 	failureTimerRange                       // the due time is outside the broker's range
 	failureTimerOverload                    // too many messages are due at the same time
 )
+
+// responseError returns the error in a response, or nil. Its remark is marked, because it may repeat a message or a login.
+func responseError(resp *protocol.Command) error {
+	err := resp.Err()
+	if err == nil {
+		return nil
+	}
+	_, remark, _ := strings.Cut(err.Error(), ": ")
+	return redact.QuoteIn(err, remark)
+}
 
 // A sendFailure is a classified error of a plain send.
 type sendFailure struct {
