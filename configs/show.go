@@ -114,11 +114,11 @@ func shown(n *node, v reflect.Value) string {
 	}
 	switch x := v.Interface().(type) {
 	case string:
-		return quoted(n.withoutSecrets(x))
+		return quoted(withoutSecrets(x))
 	case []string:
 		parts := make([]string, len(x))
 		for i, s := range x {
-			parts[i] = quoted(n.withoutSecrets(s))
+			parts[i] = quoted(withoutSecrets(s))
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
 	default:
@@ -131,16 +131,6 @@ var webURL = regexp.MustCompile(`(?i)^(,\s*)?(http|ws)s?://`)
 
 // nextURL finds the start of each further URL in a list. A comma alone may be part of a password.
 var nextURL = regexp.MustCompile(`,\s*\w+://`)
-
-// withoutSecrets masks the credentials in a value of the key. The first URL of the key url may lack its scheme.
-func (n *node) withoutSecrets(text string) string {
-	const anyScheme = "x://"
-	first, _, _ := strings.Cut(text, "://")
-	if n.name == "url" && strings.Contains(first, "@") {
-		return strings.TrimPrefix(withoutSecrets(anyScheme+text), anyScheme)
-	}
-	return withoutSecrets(text)
-}
 
 // withoutSecrets masks the parts of URLs that may carry a password or a token.
 func withoutSecrets(text string) string {

@@ -195,7 +195,7 @@ func (s *source) value(n *node, key string, y *yaml.Node, line int) (any, bool) 
 func (s *source) scalar(n *node, key, raw string, line int) (any, bool) {
 	s.origins[key] = s.originOf(line)
 	expanded, ok := s.expand(n, key, raw)
-	s.keepWritten(key, yamlScalar(n.withoutSecrets(raw)))
+	s.keepWritten(key, yamlScalar(withoutSecrets(raw)))
 	if !ok {
 		return raw, n.secret // outside the service, the reference stands in for the secret
 	}
@@ -259,7 +259,7 @@ func (s *source) texts(n *node, key string, y *yaml.Node) (any, bool) {
 		if !ok {
 			return nil, false
 		}
-		written = append(written, yamlScalar(n.withoutSecrets(e.Value)))
+		written = append(written, yamlScalar(withoutSecrets(e.Value)))
 		if names := n.split(item); n.format == "" && n.kind == texts && len(names) > 0 {
 			out = append(out, names...)
 		} else {

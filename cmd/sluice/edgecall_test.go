@@ -1,15 +1,32 @@
 package main
 
 import (
+	"context"
+	"maps"
+	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/harness"
 )
+
+func TestAnEdgesResponseHasOnlyPrintableText(t *testing.T) {
+	master := func(context.Context, *protocol.Command) (*protocol.Command, error) {
+		return fleet.NewResponse(http.StatusOK, []byte(`{"name":"a\u001bc\nforged","text":"a\u202e\nb","k\u0007":""}`)).Command(), nil
+	}
+	var got map[string]string
+	fixture.Must(t, new(remoteEdge).printableFrom(master).Do(t.Context(), fleet.Call{}, nil, &got))
+	if want := map[string]string{"name": `a\x1bc\nforged`, "text": "a\\u202e\nb", `k\a`: ""}; !maps.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
 
 func TestCommandsForAnEdgeAtTheCore(t *testing.T) {
 	core, edge, overlay := filepath.Join(t.TempDir(), "core.yaml"), filepath.Join(t.TempDir(), "edge.yaml"), filepath.Join(t.TempDir(), "o.yaml")
@@ -45,6 +62,17 @@ func TestCommandsForAnEdgeAtTheCore(t *testing.T) {
 	}
 	call(t, nil, "dlq", "list", "--tls").want(t, exitUsage, "--tls needs --edge")
 	call(t, nil, "status", "--edge", "").want(t, exitUsage)
+
+	own, err := os.ReadFile(edge)
+	fixture.Must(t, err)
+	fixture.WriteFile(t, edge, string(own)+"\nlog.level: debug\n")
+	const hidden = "log.level: a local change has no effect, because overlay 1-"
+	call(t, environ, "config", "check", edge).want(t, exitOK, hidden)
+	call(t, environ, "reload", "-c", edge).want(t, exitOK, hidden, "in force, except for")
+	atCore("status --json --edge a").want(t, exitOK, hidden)
+	fixture.WriteFile(t, edge, string(own))
+	call(t, environ, "reload", "-c", edge).want(t, exitOK, "in force already")
+	atCore("status --edge a --check").want(t, exitOK)
 
 	atCore("edge rollback").want(t, exitOK, "take back 1-", "1 done")
 	fixture.WriteFile(t, overlay, "sidecar.upstreams.other.rate: 1KiB")

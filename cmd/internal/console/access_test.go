@@ -4,10 +4,14 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -132,4 +136,28 @@ func TestUsersAndRules(t *testing.T) {
 	if list := get[console.TopicDetail](viewer, "broker/topics/open").Groups; len(list) != 1 || list[0].Name != "ours" {
 		t.Errorf("groups of the topic %+v", list)
 	}
+}
+
+func TestStatusWithholdsVariablesAndServersWords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New()
+		o := nodetest.Options(network, t.TempDir(), "admin.listen=0.0.0.0:9880", "sidecar.doors.http.listen=0.0.0.0:9801",
+			"access={authentication: true, authorization: true, admin: {user: root, password: root-secret}}",
+			"sidecar.upstreams={web: {kind: http, url: 'http://${HUB}/v1/topics/t/unknown'}}", "sidecar.routes=[{topics: [t], upstream: web}]")
+		o.Loader.Environ = []string{"HUB=127.0.0.1:9801"}
+		anonymous := visitor{t: t, network: network, node: nodetest.StartWith(t, o), listener: node.SidecarHTTP, source: "127.0.0.1", host: "localhost"}
+		root := anonymous.as("root", "root-secret")
+		root.expect("/v1/topics/t/messages", "{}", http.StatusOK)
+		time.Sleep(time.Minute)
+		viewer := root.addUser("viewer", "Cluster:DefaultCluster Get")
+		const withheld, shown = "${HUB} responds with 404 Not Found: «withheld»", "127.0.0.1:9801 responds with 404 Not Found: «{"
+		for _, listener := range []node.ListenerName{node.SidecarHTTP, node.Admin} {
+			for _, path := range []string{"/v1/status", "/healthz", api + "overview"} {
+				viewer.at(listener).expect(path, "", http.StatusOK, withheld)
+				root.at(listener).expect(path, "", http.StatusOK, shown)
+			}
+			anonymous.at(listener).expect("/v1/status", "", http.StatusOK, withheld)
+			root.as("root", "wrong").at(listener).expect("/v1/status", "", http.StatusOK, withheld)
+		}
+	})
 }

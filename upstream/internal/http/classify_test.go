@@ -86,7 +86,7 @@ func TestErrorQuotesTheTextOfAPage(t *testing.T) {
 			w.WriteHeader(http.StatusBadRequest)
 			_, _ = fmt.Fprint(w, "<html><title>Certificate error</title><style>p {}</style>\n<p>No&#27; entry</p><!-- padding")
 		}).driver(Options{})
-		if err := sendOne(t, d, 0, 1); !strings.Contains(err.Error(), "400 Bad Request: Certificate error No entry;") {
+		if err := sendOne(t, d, 0, 1); !strings.Contains(err.Error(), "400 Bad Request: «Certificate error No entry»;") {
 			t.Error(err)
 		}
 	})

@@ -64,7 +64,7 @@ func TestTextFromTheServerIsBoundedAndHasNoSecrets(t *testing.T) {
 			_, _ = fmt.Fprint(w, "no\x1b\n", r.URL.Query(), r.RequestURI, r.Header["Authorization"], r.Header["X-Key"], strings.Repeat("x", 2*maxResponse))
 		}).driver(Options{URL: "/hook/hunter0123456789%2Ba?sig=hunter%31", Token: "hunter2", Headers: http.Header{"X-Key": {"hunter3"}}})
 		text := sendOne(t, d, 0, 1).Error() + d.Features().Destination
-		if !strings.Contains(text, "403 Forbidden: no map") || strings.Contains(text, "hunter") || len(text) > 500 {
+		if !strings.Contains(text, "403 Forbidden: «no map") || strings.Contains(text, "hunter") || len(text) > 500 {
 			t.Error(text)
 		}
 	})

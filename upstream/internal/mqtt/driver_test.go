@@ -195,7 +195,7 @@ func TestAutoFallsBackOnlyWhereMQTT5IsRejected(t *testing.T) {
 		{"close", rejects5(always), mqtt311, ""},
 		{"two cuts", rejects5(2), mqtt5, ""},
 		{"unavailable", rejects5(1, 0x20, 2, 0, 3), 0, "server unavailable"},
-		{"wrong password", rejects5(1, 0x20, 8, 0, 0x86, 5, 0x1f, 0, 2, 'n', '\n'), 0, "password (0x86): n\ufffd"},
+		{"wrong password", rejects5(1, 0x20, 8, 0, 0x86, 5, 0x1f, 0, 2, 'n', '\n'), 0, "password (0x86): «n\ufffd»"},
 		{"HTTP", rejects5(1, []byte("HTTP/1.1 400")...), 0, "not MQTT"},
 	} {
 		run(t, c.name, c.config, Options{}, func(t *testing.T, s site) {
