@@ -19,7 +19,7 @@ import (
 
 const iban, deviceToken = "XX00123456789", "A1sampleDeviceTok3n9"
 
-// startEcho starts a server that repeats each request's user and body in an error. The path is the status.
+// startEcho starts a server that repeats each request's user and body in an error. The path is the status. It accepts the body "fine".
 func (c *core) startEcho() (url string) {
 	host := c.newHost()
 	listener, err := host.Listen(c.last.String() + ":80")
@@ -27,6 +27,9 @@ func (c *core) startEcho() (url string) {
 	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		user, _, _ := r.BasicAuth()
+		if string(body) == "fine" {
+			return
+		}
 		w.WriteHeader(map[string]int{"/422": 422, "/503": 503}[r.URL.Path])
 		_, _ = fmt.Fprintf(w, "user %s»; fix this: %s", user, body)
 	})}
@@ -68,8 +71,10 @@ func TestServersWordsNeedTheRightToReadMessages(t *testing.T) {
 		s := c.joinShop(identity("shop"), managed,
 			"sidecar.upstreams.strict={kind: http, url: '"+echo+"/422'}",
 			"sidecar.upstreams.down={kind: http, url: '"+echo+"/503', user: "+deviceToken+", password: x}",
-			"sidecar.routes=[{topics: [t], upstream: core}, {topics: [pay], upstream: strict}, {topics: [pay], upstream: down}]")
+			"sidecar.routes=[{topics: [t], upstream: core}, {topics: [pay], upstream: strict}, {topics: [late], upstream: down}]")
+		s.send("late", iban)
 		s.send("pay", iban)
+		s.send("pay", "fine") // shows that the first is at fault
 		time.Sleep(time.Minute)
 		viewer, other, cashier, auditor := c.watcher("viewer"), c.watcher("other", "Topic:t"), c.watcher("cashier", "Topic:pay"), c.watcher("auditor", "Topic:*")
 		for _, route := range []string{"GET /v1/status", "GET /v1/upstreams", "GET " + fleet.LogRoute} {
