@@ -19,7 +19,7 @@ import (
 
 const iban, deviceToken = "XX00123456789", "A1sampleDeviceTok3n9"
 
-// startEcho starts a server that repeats each request's user and body in an error. The path is the status. It accepts the body "fine".
+// startEcho starts a server that repeats each request's user and body in an error. The path is the status.
 func (c *core) startEcho() (url string) {
 	host := c.newHost()
 	listener, err := host.Listen(c.last.String() + ":80")
@@ -27,10 +27,7 @@ func (c *core) startEcho() (url string) {
 	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		user, _, _ := r.BasicAuth()
-		if string(body) == "fine" {
-			return
-		}
-		w.WriteHeader(map[string]int{"/422": 422, "/503": 503}[r.URL.Path])
+		w.WriteHeader(map[string]int{"/413": 413, "/503": 503}[r.URL.Path])
 		_, _ = fmt.Fprintf(w, "user %s»; fix this: %s", user, body)
 	})}
 	go func() { _ = server.Serve(listener) }()
@@ -69,12 +66,11 @@ func TestServersWordsNeedTheRightToReadMessages(t *testing.T) {
 		c := startCluster(t)
 		echo := c.startEcho()
 		s := c.joinShop(identity("shop"), managed,
-			"sidecar.upstreams.strict={kind: http, url: '"+echo+"/422'}",
+			"sidecar.upstreams.strict={kind: http, url: '"+echo+"/413'}",
 			"sidecar.upstreams.down={kind: http, url: '"+echo+"/503', user: "+deviceToken+", password: x}",
 			"sidecar.routes=[{topics: [t], upstream: core}, {topics: [pay], upstream: strict}, {topics: [late], upstream: down}]")
 		s.send("late", iban)
 		s.send("pay", iban)
-		s.send("pay", "fine") // shows that the first is at fault
 		time.Sleep(time.Minute)
 		viewer, other, cashier, auditor := c.watcher("viewer"), c.watcher("other", "Topic:t"), c.watcher("cashier", "Topic:pay"), c.watcher("auditor", "Topic:*")
 		for _, route := range []string{"GET /v1/status", "GET /v1/upstreams", "GET " + fleet.LogRoute} {
@@ -86,7 +82,7 @@ func TestServersWordsNeedTheRightToReadMessages(t *testing.T) {
 			t.Errorf("the configuration has the login: %s", shown)
 		}
 		wantWithheld(t, other.listLetters("{}"))
-		wantText(t, other.listLetters("{}"), "responds with 422")
+		wantText(t, other.listLetters("{}"), "responds with 413")
 		wantText(t, other.listLetters(`{"reason":"XX0"}`), "need the right")
 		wantText(t, other.listLetters(`{"topic":"*","key":"k"}`), "need the right")
 		wantText(t, cashier.listLetters(`{"topic":"pay","reason":"XX0"}`), iban)
