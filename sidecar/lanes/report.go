@@ -151,7 +151,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 		s.State, s.LastError = Blocked, fmt.Sprintf("keys behind a refused message: %d; see 'sluice dlq list'", keys)
 	}
 	l.mu.Lock()
-	s.Counts, s.Rate = l.counts, math.Round(l.rateLocked()*100)/100
+	s.Counts, s.Record, s.Rate = l.counts, l.record, math.Round(l.rateLocked()*100)/100
 	l.mu.Unlock()
 	var idle *entry
 	if r := l.route.Load(); r != nil {
@@ -166,6 +166,9 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 		if backlog > 0 {
 			bytes, oldest := l.set.measure(shown.cursor, backlog)
 			s.Backlog, s.BacklogBytes, s.OldestAge = s.Backlog+backlog, s.BacklogBytes+bytes, max(s.OldestAge, oldest)
+		}
+		if slices.ContainsFunc(f.currentBlockers(), func(b *blocker) bool { return b.refused && !b.paused }) {
+			s.Record.Waiting += backlog
 		}
 		for _, due := range l.set.revived(l.upstream, f.queue) {
 			all, bytes, oldest := l.set.o.Streams.Backlog(f.queue, due.From)
