@@ -72,6 +72,7 @@ func (o *Overlays) Run(ctx context.Context) {
 	defer saving.Wait()
 	defer func() { _ = o.saver.Flush() }() // the saver logs a failure
 	saving.Go(func() { o.saver.Loop(ctx) })
+	o.saveMissingBase()
 	var outage outageWatch
 	for {
 		select {
@@ -121,7 +122,7 @@ func (o *Overlays) try(ctx context.Context, order fleet.Order) (failure error) {
 	saved, log := *o.saved.Load(), fleet.Audit(o.agent.log.With("rollout", order.Rollout))
 	decision := cmp.Or(order.Decision, fleet.Decision{Rollout: order.Rollout}) // an older core sends none
 	if order.To == order.From {
-		o.save(savedOverlay{Version: saved.Version, Text: saved.Text, Previous: saved.Previous, Decision: decision})
+		o.save(savedOverlay{Version: saved.Version, Text: saved.Text, Previous: saved.Previous, Decision: decision, Base: saved.Base})
 		return nil
 	}
 	if saved.Tried != order.Rollout || saved.Failure != "" {
@@ -143,7 +144,7 @@ func (o *Overlays) try(ctx context.Context, order fleet.Order) (failure error) {
 		saved.Attempts--
 		defer wake.Sleep(ctx, fleet.TrialPoll)
 	case err == nil:
-		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version, Decision: decision}
+		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version, Decision: decision, Base: o.agent.config.Load().OverlayBase()}
 		o.agent.overlayError.Store(nil)
 		log.Info("the overlay from the core is in force", "version", order.To)
 	case o.failures[limit] >= limit, saved.Attempts >= maxAttempts:
