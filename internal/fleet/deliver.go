@@ -76,7 +76,9 @@ func (m *Manager) ask(ctx context.Context, id string, v Version, has Config, pol
 		err = Transport(m.table.Call).Do(ctx, Call{Edge: id, Method: http.MethodGet, Path: OverlayRoute}, nil, &o)
 	case order.Rollout == v:
 		now := lastOrder{rollout: v, circumstances: m.circumstances(id, order.Text)}
-		m.table.withReported(id, func(e *entry) { order.Retry = has.Remembers && has.Failed == v && !by.stopsAt(id) && !e.ordered.equals(now) })
+		if has.Remembers && has.Failed == v && !by.stopsAt(id) {
+			m.table.withReported(id, func(e *entry) { order.Retry = !e.ordered.equals(now) })
+		}
 		err = Transport(m.table.Call).Do(ctx, Call{Edge: id, Method: http.MethodPost, Path: OverlayRoute, User: by.User}, order, &o)
 		if !IsOffline(err) {
 			m.table.withReported(id, func(e *entry) { e.ordered = now })

@@ -45,7 +45,7 @@ type Options struct {
 	Access      Access
 	Missed      func() map[string]int64 // the messages that were deleted unread, by consumer group
 	HasTopic    func(name string) bool
-	Record      func(AuditEntry)        // adds to the audit log
+	Record      func(AuditEntry) // adds to the audit log
 	// Peers returns the other masters of the cluster, by name.
 	Peers  func(ctx context.Context) (map[string]Caller, error)
 	Logger *slog.Logger
