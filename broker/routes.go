@@ -154,7 +154,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		maps.Copy(table, p.lander.routes())
 		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool, p.access}.routes())
 		maps.Copy(table, managementHandlers{p.lander.edges, p.access}.routes())
-		withholdQuotes(table, p.access, protocol.ListEdges, protocol.ListRollouts) // they have the cause of a failed roll-out
+		withholdQuotes(table, p.access, protocol.ListEdges, protocol.ListRollouts, protocol.ListAudit)
 		maps.Copy(table, p.access.EnrollmentRoutes())
 		table[protocol.EnrollEdge] = p.expected.watchJoins(table[protocol.EnrollEdge])
 		maps.Copy(table, p.access.AdmissionRoutes(p.lander.edges))

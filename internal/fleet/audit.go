@@ -34,7 +34,7 @@ func (t *Table) recordCall(c *Call, status int, err error) {
 	if err != nil {
 		outcome = "no result"
 	}
-	detail := strings.TrimSpace(fmt.Sprintf("%s for %.200s %.200s", outcome, c.Path, c.Body))
+	detail := strings.TrimSpace(fmt.Sprintf("%s for %.200s %s", outcome, c.Path, c.shownBody()))
 	t.o.Record(AuditEntry{User: c.User, Action: "change requested at an edge", Object: c.Edge, Detail: detail})
 }
 
@@ -47,7 +47,7 @@ func (unfiltered) Enabled(context.Context, slog.Level) bool { return true }
 
 // Audit returns such a logger that names the call and its user.
 func (c *Call) Audit(log *slog.Logger) *slog.Logger {
-	return Audit(log.With("edge", c.Edge, "user", clip(c.User), "route", clip(c.Path), "request", fmt.Sprintf("%.200s", c.Body)))
+	return Audit(log.With("edge", c.Edge, "user", clip(c.User), "route", clip(c.Path), "request", c.shownBody()))
 }
 
 // clip bounds a text from an edge or a client.

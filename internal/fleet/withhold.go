@@ -35,7 +35,7 @@ func (send Transport) For(user Reader) Transport {
 		}
 		filter := WithholdQuotes
 		if strings.HasPrefix(c.Path, lettersRoute) {
-			if !user.maySelect(c.Body) {
+			if !user.maySelect(&c) {
 				return Refusal(http.StatusForbidden, "--key and --reason need the right to read the messages; name a topic that you may read with --topic"), nil
 			}
 			filter = user.letterFilter()
@@ -56,11 +56,26 @@ func WithholdQuotes(field, text string) string {
 	return redact.Quotes(text)
 }
 
-// maySelect reports whether a selection of dead letters cannot test a guess at what is withheld.
-func (user Reader) maySelect(body []byte) bool {
+// selectsByContent reports whether the call selects dead letters by their key or reason, and in which topics.
+func (c *Call) selectsByContent() (topics string, found bool) {
 	var s struct{ Topic, Key, Reason string }
-	_ = json.Unmarshal(body, &s) // the edge rejects what cannot be decoded
-	return s.Key+s.Reason == "" || message.ValidateTopic(s.Topic) == nil && user.Topic(s.Topic)
+	_ = json.Unmarshal(c.Body, &s) // the edge rejects what cannot be decoded
+	return s.Topic, s.Key+s.Reason != ""
+}
+
+// shownBody returns the start of the call's body for a log, marked if it may repeat a message.
+func (c *Call) shownBody() string {
+	start := fmt.Sprintf("%.200s", c.Body)
+	if _, found := c.selectsByContent(); found {
+		return redact.Quote(start)
+	}
+	return start
+}
+
+// maySelect reports whether a call for dead letters cannot test a guess at what is withheld.
+func (user Reader) maySelect(c *Call) bool {
+	topic, found := c.selectsByContent()
+	return !found || message.ValidateTopic(topic) == nil && user.Topic(topic)
 }
 
 // letterFilter returns the filter for one list of dead letters. Each letter has its topic before the fields that depend on it.

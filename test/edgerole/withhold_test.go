@@ -86,6 +86,10 @@ func TestServersWordsNeedTheRightToReadMessages(t *testing.T) {
 		wantText(t, other.listLetters(`{"reason":"XX0"}`), "need the right")
 		wantText(t, other.listLetters(`{"topic":"*","key":"k"}`), "need the right")
 		wantText(t, cashier.listLetters(`{"topic":"pay","reason":"XX0"}`), iban)
+		drop := fleet.Call{Edge: "shop", Method: http.MethodPost, Path: "/v1/dlq/drop", Body: []byte(`{"reason":"` + iban + `"}`)}
+		fixture.Must(t, fleet.Transport(c.admin.caller().Send).Do(t.Context(), drop, nil, nil))
+		wantWithheld(t, viewer.callEdge("shop", "GET "+fleet.LogRoute))
+		wantWithheld(t, string(viewer.must(protocol.NewRequest(protocol.ListAudit, nil, nil)).Body))
 		c.admin.broker = secondBroker // which passes the call on
 		wantText(t, c.admin.callEdge("shop", "GET /v1/status"), deviceToken)
 	})
