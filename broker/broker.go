@@ -149,11 +149,7 @@ func (b *Broker) openTables(o *Options, sp *spool.Spool) (err error) {
 	}
 	b.edges = fleet.Open(fleet.Options{
 		FS: o.FS, Path: path("edges.json"), Enrollments: b.access, Access: b.access.Fleet(), Missed: b.missed.ByGroup,
-		HasTopic: func(name string) bool {
-			_, found := b.topics.Get(name)
-			return found
-		},
-		Peers: b.routes.OtherMasters, Record: b.access.Record, Logger: o.Logger,
+		Peers: b.routes.OtherMasters, Topics: b.routes.Topics, Record: b.access.Record, Logger: o.Logger,
 	})
 	b.commands = &commands.Service{
 		Broker: o.Name, Spool: sp, Topics: b.topics, Missed: b.missed, Edges: b.edges, Access: b.access, Logger: o.Logger,

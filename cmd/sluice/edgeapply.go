@@ -126,6 +126,9 @@ This is a roll-out too, with the same checks, but a failure at one edge does not
 		if len(args) > 0 {
 			undone = view.rollouts.Find(args[0])
 		}
+		if len(args) == 0 && slices.ContainsFunc(view.edges, func(e fleet.Edge) bool { return e.ConfigHeld && !e.Revoked }) {
+			return usagef("an edge has followed a roll-out that the core has lost, so the newest in 'sluice edge rollouts' may not be your last; name the version")
+		}
 		if undone == nil || undone.Undoes != "" {
 			return errors.New("there is no such roll-out of a file to take back; see 'sluice edge rollouts'")
 		}

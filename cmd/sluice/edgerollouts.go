@@ -163,6 +163,9 @@ func printRollouts(w io.Writer, all []fleet.Progress) error {
 		if p.Stop != nil {
 			failures = append(failures, []any{p.Version, p.Stop.Edge, p.Stop.Cause})
 		}
+		for _, failure := range p.Failures {
+			failures = append(failures, []any{p.Version, failure.Edge, failure.Cause})
+		}
 	}
 	return errors.Join(table(w, rows), furtherTable(w, failures))
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -118,16 +119,30 @@ func (m *Manager) fail(v Version, why Stop) {
 func (m *Manager) circumstances(id, text string) [sha256.Size]byte {
 	edge := []Edge{{ID: id}}
 	m.table.o.Access.Describe(edge, nil)
-	facts := fmt.Append(nil, edge[0].Rights)
+	facts, topics := fmt.Append(nil, edge[0].Rights), *m.topics.Load()
 	separates := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_%|", r)
 	}
 	for word := range strings.FieldsFuncSeq(strings.ReplaceAll(text, "{edge}", id), separates) {
-		if m.table.o.HasTopic != nil && m.table.o.HasTopic(word) {
+		if _, isTopic := slices.BinarySearch(topics, word); isTopic {
 			facts = fmt.Appendln(facts, word)
 		}
 	}
 	return sha256.Sum256(facts)
+}
+
+// fetchTopics updates the topics that circumstances knows. After a failure, the last ones still count.
+func (m *Manager) fetchTopics(ctx context.Context) {
+	if m.table.o.Topics == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	topics, err := m.table.o.Topics(ctx)
+	if err == nil {
+		slices.Sort(topics)
+		m.topics.Store(&topics)
+	}
 }
 
 // failsAgain reports whether an edge has failed its order for a known cause, and nothing has changed at the core since.
@@ -140,6 +155,7 @@ func (m *Manager) failsAgain(e managedEdge, order Order) bool {
 // watchFailures wakes run when a failed edge may try again. It sleeps while no connected edge has failed.
 func (m *Manager) watchFailures(ctx context.Context) {
 	for m.failing.Wait(ctx) && wake.Sleep(ctx, changePoll) {
+		m.fetchTopics(ctx)
 		s := m.survey(m.saved.Load())
 		if len(s.due) > 0 {
 			m.due.Notify()

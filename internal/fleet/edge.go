@@ -47,7 +47,7 @@ type Edge struct {
 	Silent      time.Duration `json:"silent_ns"`    // since its last request, by the broker's monotonic clock
 	// Closed means that it has had no session since the last one ended, or since the broker started. See presence.go.
 	Closed bool `json:"closed,omitempty"`
-	// CleanStop means that its last keep-alive has announced a clean shutdown.
+	// CleanStop means that its last session has announced a clean shutdown.
 	CleanStop bool `json:"clean_stop,omitempty"`
 
 	// Messages and Bytes are the volume that it has forwarded since it was first listed. Bytes counts batches as they

@@ -38,29 +38,31 @@ func (t *Table) KeepAlive(session context.Context, k KeepAlive, from Peer) {
 	if cargo.CheckEdge(k.Edge) != nil || !t.owns(from, k.Edge) {
 		return
 	}
-	t.countSessionLocked(session, k.Edge)
+	t.countSessionLocked(session, k)
 	e := t.entries[k.Edge]
 	if e == nil {
 		return
 	}
 	e.touch(time.Since(t.opened))
-	e.closed, e.stopped = e.closed && t.sessionCounts[k.Edge] == 0, k.Stopping
+	e.closed, e.stopped = e.closed && t.sessionCounts[k.Edge] == 0, false
 	e.address = cmp.Or(e.address, from.Addr.Unmap())
 }
 
-// countSessionLocked counts a session until it ends, for the first edge that it names.
-func (t *Table) countSessionLocked(session context.Context, id string) {
-	if t.sessions[session.Done()] {
-		return
+// countSessionLocked counts a session until it ends, for the first edge that it names. A notice stays with its session,
+// because other requests of the stopping edge may follow it.
+func (t *Table) countSessionLocked(session context.Context, k KeepAlive) {
+	stopping, known := t.sessions[session.Done()]
+	t.sessions[session.Done()] = stopping || k.Stopping
+	if !known {
+		t.sessionCounts[k.Edge]++
+		context.AfterFunc(session, func() { t.endSession(session, k.Edge) })
 	}
-	t.sessions[session.Done()] = true
-	t.sessionCounts[id]++
-	context.AfterFunc(session, func() { t.endSession(session, id) })
 }
 
 func (t *Table) endSession(session context.Context, id string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	stopping := t.sessions[session.Done()]
 	delete(t.sessions, session.Done())
 	t.sessionCounts[id]--
 	if t.sessionCounts[id] > 0 {
@@ -68,7 +70,7 @@ func (t *Table) endSession(session context.Context, id string) {
 	}
 	delete(t.sessionCounts, id)
 	if e := t.entries[id]; e != nil {
-		e.closed, e.dueBack = true, time.Since(t.opened)+reconnectGrace
+		e.closed, e.stopped, e.dueBack = true, stopping, time.Since(t.opened)+reconnectGrace
 	}
 }
 

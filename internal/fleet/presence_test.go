@@ -19,6 +19,7 @@ func connect(t *testing.T, table *Table, id string) (closeSession func(stopping 
 	mustReport(t, table, Report{Edge: id, Figures: Figures{Interval: IdleInterval}}, site)
 	return func(stopping bool) {
 		table.KeepAlive(session, KeepAlive{Edge: id, Stopping: stopping}, site)
+		table.KeepAlive(session, KeepAlive{Edge: id}, site) // a downlink that ends asks for no more pings
 		cancel()
 		synctest.Wait()
 	}

@@ -18,14 +18,27 @@ type Progress struct {
 	Failed   int    `json:"failed"`   // have rejected it or rolled it back
 	Withheld int    `json:"withheld"` // keep another version, because it was stopped, replaced or taken back
 	Skipped  int    `json:"skipped"`  // are too old, or do not allow it
+	// Failures has the causes of the first failed edges, other than that of Stop.
+	Failures []Stop `json:"failures,omitempty"`
 }
+
+// maxFailures bounds Progress.Failures.
+const maxFailures = 20
 
 // Progress counts the edges of a roll-out.
 func (all Rollouts) Progress(r *Rollout, edges []Edge) Progress {
 	p := Progress{Rollout: r, State: "done"}
+	held := false
 	for i := range edges {
-		if e := &edges[i]; r.Concerns(e) {
-			*p.counterOf(all, e)++
+		e := &edges[i]
+		if !r.Concerns(e) {
+			continue
+		}
+		*p.counterOf(all, e)++
+		held = held || e.ConfigHeld && (r.Undoes != "" || r == all.newestFor(e.ID, all.stands))
+		cause, failed := strings.CutPrefix(e.ConfigFailure, string(r.Version)+": ")
+		if failed && len(p.Failures) < maxFailures && (r.Stop == nil || r.Stop.Edge != e.ID) {
+			p.Failures = append(p.Failures, Stop{e.ID, cause})
 		}
 	}
 	switch {
@@ -37,7 +50,7 @@ func (all Rollouts) Progress(r *Rollout, edges []Edge) Progress {
 		p.State = "running"
 	case p.Failed > 0 && !r.Finished:
 		p.State = "failed"
-	case p.Pending+p.Offline > 0, p.Done+p.Failed+p.Withheld == 0:
+	case p.Pending+p.Offline > 0, held, p.Done+p.Failed+p.Withheld == 0:
 		p.State = "waiting"
 	case p.Done+p.Failed == 0:
 		p.State = "replaced"
@@ -134,7 +147,7 @@ func (all Rollouts) collectStopped(s metrics.Series, edges []Edge) {
 	}
 	for _, r := range all {
 		if stopped[r] {
-			s.With("version", string(r.Version)).With("edge", r.Stop.Edge).Count("fleet_rollout_stopped", 1, "A roll-out that has failed at an edge, until it is replaced or taken back.")
+			s.With("version", string(r.Version)).With("edge", r.Stop.Edge).Count("fleet_rollout_stopped", 1, "A roll-out that an edge has stopped, until it is replaced or taken back.")
 		}
 	}
 }
@@ -177,7 +190,11 @@ func (e *Edge) configLabel() string {
 
 func (e *Edge) configProblems() (found []Problem) {
 	if e.ConfigFailure != "" {
-		found = append(found, reasonFor(codeRolloutFailed).with(" %s", e.ConfigFailure))
+		failed := reasonFor(codeRolloutFailed).with(" %s", e.ConfigFailure)
+		if e.Figures != nil && !e.Config.Remembers {
+			failed.Fix = "Remove the cause or correct the file, and run 'sluice edge apply' again. Or run 'sluice edge rollback'."
+		}
+		found = append(found, failed)
 	}
 	if e.ConfigHeld || e.Figures != nil && e.Config.Version != "" && !e.ConfigKnown {
 		found = append(found, reasonFor(codeConfigUnknown))

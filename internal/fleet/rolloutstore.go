@@ -63,6 +63,7 @@ type Manager struct {
 	due      wake.Signal               // an edge may need an order
 	differs  wake.Signal               // another master may have other roll-outs
 	failing  wake.Signal               // an edge waits for a change of its circumstances
+	topics   atomic.Pointer[[]string]  // sorted; see fetchTopics
 	merged   sync.Map                  // the digest of the list that each older master has last sent, by its name
 
 	saving longlock.Mutex
@@ -80,6 +81,7 @@ func openManager(t *Table) *Manager {
 		t.o.Logger.Error("cannot read the roll-outs; edges keep the configuration that they have", "err", err)
 	}
 	m.loaded = saved.Rollouts
+	m.topics.Store(new([]string))
 	m.saved.Store(saved.seal())
 	return m
 }

@@ -44,8 +44,9 @@ type Options struct {
 	Enrollments Enrollments
 	Access      Access
 	Missed      func() map[string]int64 // the messages that were deleted unread, by consumer group
-	HasTopic    func(name string) bool
-	Record      func(AuditEntry) // adds to the audit log
+	Record      func(AuditEntry)        // adds to the audit log
+	// Topics returns the topics of all brokers.
+	Topics func(ctx context.Context) ([]string, error)
 	// Peers returns the other masters of the cluster, by name.
 	Peers  func(ctx context.Context) (map[string]Caller, error)
 	Logger *slog.Logger
@@ -71,7 +72,7 @@ type Table struct {
 	limiters   map[string]*Limiter
 	applicants map[string]*applicant // by short fingerprint; replaced, never changed
 
-	sessions      map[<-chan struct{}]bool // the open ones, by the Done channels of their contexts
+	sessions      map[<-chan struct{}]bool // whether each open one has announced a shutdown, by the Done channel of its context
 	sessionCounts map[string]int           // by edge id, also of edges that are not listed
 }
 

@@ -108,6 +108,7 @@ func (m *Manager) step(ctx context.Context) (ran, again bool, err error) {
 	if w == nil || err != nil {
 		return false, again, err
 	}
+	m.fetchTopics(ctx)
 	var edges sync.WaitGroup
 	for _, id := range w.Edges {
 		edges.Go(func() { m.deliver(ctx, id, w.Rollout, resumed) })
@@ -117,6 +118,7 @@ func (m *Manager) step(ctx context.Context) (ran, again bool, err error) {
 		return true, true, ctx.Err()
 	}
 	m.record(func(s *savedRollouts) { s.Wave = nil })
+	m.table.saver.Changed() // or a crash would list the edges with their former versions until they return
 	return true, true, nil
 }
 

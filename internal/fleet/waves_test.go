@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"path/filepath"
@@ -122,10 +123,10 @@ func (f *modelFleet) worksLocked(text, edge string) bool {
 	return text != "bad" && (text != "needs {edge}" || f.topics[edge])
 }
 
-func (f *modelFleet) hasTopic(name string) bool {
+func (f *modelFleet) listTopics(context.Context) ([]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.topics[name]
+	return slices.Collect(maps.Keys(f.topics)), nil
 }
 
 func (f *modelFleet) beginLocked(e *modelEdge, order Order, works bool) {
@@ -180,7 +181,7 @@ func (f *modelFleet) change(change func()) {
 func (f *modelFleet) start(i int) {
 	table := Open(Options{
 		FS: &f.disks[i], Path: filepath.Join(f.dir, fmt.Sprint(i)), Access: modelAccess{nil, f, i}, Logger: slog.New(slog.DiscardHandler),
-		HasTopic: f.hasTopic,
+		Topics: f.listTopics,
 		Peers: func(context.Context) (map[string]Caller, error) {
 			return map[string]Caller{"other": f.callerOf(1 - i)}, nil
 		},

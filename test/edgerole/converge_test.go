@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -69,6 +71,9 @@ func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
 		repair func(c *core, late *managedShop)
 	}{
 		"a topic": {ownTopic, func(c *core, _ *managedShop) { c.admin.must(send(protocol.SendMessageV2, "orders-late", "x")) }},
+		"a topic of another broker group": {ownTopic, func(c *core, _ *managedShop) {
+			c.admin.callAt(secondBroker, send(protocol.SendMessageV2, "orders-late", "x"))
+		}},
 		"a right": {"sidecar.lanes: [{topics: [u, '*'], upstream: core}]", func(c *core, _ *managedShop) {
 			c.update(enroll.Update{Send: []string{"t", "u"}}, "late")
 		}},
@@ -91,6 +96,8 @@ func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
 				token := s.core.token(&enroll.Identity{Edge: "late", Send: []string{"t"}, Receive: []string{"orders-*"}})
 				late.run("sidecar.lanes=[{topics: [t], upstream: core}]", "sidecar.upstreams.core.token="+token.Text())
 				s.core.wantListed("late", "own file rollout-failed")
+				all := s.core.Broker().Edges().Manager().Rollouts()
+				wantText(t, fmt.Sprint(all.Progress(all[0], []fleet.Edge{s.core.listed("late").Edge}).Failures), "{late r")
 				attempts := strings.Count(late.Log.String(), "change requested")
 				time.Sleep(time.Minute)
 				if n := strings.Count(late.Log.String(), "change requested"); n != attempts {
@@ -176,4 +183,33 @@ func TestRoutesWithoutMessagesNeedAllowDrop(t *testing.T) {
 			wantText(t, s.roll(fleet.Rollout{Text: "sidecar.lanes: [{topics: [t], upstream: core}, " + c[0] + "]"}), c[1])
 		}
 	})
+}
+
+func TestRestoredCoreLeavesARollBackAlone(t *testing.T) {
+	for _, hadIt := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s, backup := startManaged(t, "reload.window=1s"), filepath.Join(t.TempDir(), "backup")
+			if !hadIt {
+				s.Stop()
+			}
+			v := s.begin(fleet.Rollout{Text: goodOverlay})
+			time.Sleep(10 * time.Second)
+			s.Stop()
+			s.core.Stop()
+			fixture.Must(t, os.CopyFS(backup, os.DirFS(s.core.dir)))
+			s.core.start()
+			s.begin(fleet.Rollout{Undoes: v})
+			s.run("reload.window=1s")
+			time.Sleep(20 * time.Second)
+			s.core.Stop()
+			s.core.second.Stop() // it would pass on the later roll-out
+			s.core.startSecondGroup()
+			s.core.dir = backup
+			s.core.start()
+			s.core.wantListed("shop", "own file config-unknown")
+			s.wantRate("0")
+			s.begin(fleet.Rollout{Undoes: v})
+			s.core.wantListed("shop", "own file")
+		})
+	}
 }

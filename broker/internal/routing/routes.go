@@ -149,3 +149,18 @@ func (r *Routes) OtherMasters(ctx context.Context) (map[string]fleet.Caller, err
 	delete(peers, r.Broker())
 	return peers, nil
 }
+
+// Topics returns the topics of all brokers, from the first name server that responds. It implements fleet.Options.Topics.
+func (r *Routes) Topics(ctx context.Context) (names []string, err error) {
+	for _, server := range r.registrar.servers {
+		var list protocol.TopicList
+		call := fleet.Caller(func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
+			return r.Call(ctx, server, req)
+		})
+		err = call.Decode(ctx, protocol.NewRequest(protocol.GetAllTopicListFromNameServer, nil, nil), &list)
+		if err == nil {
+			return list.TopicList, nil
+		}
+	}
+	return nil, err
+}

@@ -20,10 +20,14 @@ func (o *Overlays) serveOrder(r *http.Request) (fleet.Outcome, error) {
 	}
 	o.orderMu.Lock()
 	defer o.orderMu.Unlock()
-	now := o.outcome()
-	if now.Trial == "" && now.Version == order.From && (now.Failed != order.Rollout || order.Retry || order.To == order.From) {
-		o.attempt.Store(&attempt{order, make(chan struct{})})
+	idle, now := o.attempt.Load() == nil, o.outcome()
+	if idle && now.Version == order.From && (now.Failed != order.Rollout || order.Retry || order.To == order.From) {
+		a := &attempt{order, make(chan struct{})}
+		o.attempt.Store(a)
 		o.ordered.Notify()
+		if order.To == order.From { // it has no health window
+			wake.SleepOr(r.Context(), fleet.TrialPoll, a.done)
+		}
 	}
 	return o.outcome(), nil
 }

@@ -179,7 +179,7 @@ func (o *Overlays) outcome() (now fleet.Outcome) {
 	// The version counts even if a local edit has made its overlay invalid. The edge reports that as its own problem,
 	// and the roll-out has not failed.
 	now.Version, now.Previous, now.Decision, now.Remembers = saved.Version, saved.Previous, saved.Decision, true
-	if a != nil {
+	if a != nil && a.To != a.From {
 		now.Trial = a.Rollout
 	} else if saved.Failure != "" {
 		now.Failed, now.Cause = saved.Tried, saved.Failure
