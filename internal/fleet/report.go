@@ -81,7 +81,8 @@ func (r *Report) Append(b []byte) []byte {
 	if code := slices.Index(commandUses, r.Commands); code > 0 || r.Config.Remembers {
 		b = append(b, byte(max(code, 0)))
 	}
-	if decision := r.Config.Decision; r.Config.Remembers {
+	if r.Config.Remembers {
+		decision := r.Config.Decision
 		b = appendCount(append(append(b, byte(len(decision.Rollout))), decision.Rollout...), decision.At)
 	}
 	return b

@@ -123,7 +123,8 @@ func TestOnlyRolloutsInForceFillTheStore(t *testing.T) {
 		{undo(10, 8), true}, {large(11, "g"), true},
 	} {
 		var fits bool
-		if all, fits = all.with(step.r, nil); fits != step.fits {
+		all, fits = all.with(step.r, nil)
+		if fits != step.fits {
 			t.Fatalf("roll-out %d fits: %v", n+1, fits)
 		}
 	}
@@ -140,7 +141,7 @@ func TestEachEdgeAtWhichARolloutHasFailedIsListed(t *testing.T) {
 	}
 }
 
-func TestAStoppedRolloutHasASeriesUntilItIsReplacedOrTakenBack(t *testing.T) {
+func TestAStopCountsUntilTheRolloutIsReplacedOrTakenBack(t *testing.T) {
 	failed := stopped(applied(1, "shop-*"))
 	for name, c := range map[string]struct {
 		all  Rollouts

@@ -137,7 +137,8 @@ func (m *Manager) nextWave(ctx context.Context) (w *wave, waiting bool, err erro
 		m.failing.Notify()
 	}
 	waiting = m.finish(s, others)
-	if w = s.chooseWave(); w == nil || others.busy || !claim {
+	w = s.chooseWave()
+	if w == nil || others.busy || !claim {
 		return nil, waiting || w != nil, nil
 	}
 	return w, false, m.update(func(s *savedRollouts) { s.Wave = w })
