@@ -102,7 +102,7 @@ func TestAKeepAliveKeepsAListedEdgeInContactAndAddsNone(t *testing.T) {
 			t.Errorf("listed: %+v", got)
 		}
 		e.broker.Edges().Touch("site-8", fleet.Peer{})
-		if got, err := fleet.Caller(conn.Call).List(t.Context(), "absent", "site-8"); len(got) != 1 || got[0].ID != "site-8" {
+		if got, err := fleet.Caller(conn.Call).ListSome(t.Context(), []string{"absent", "site-8"}); len(got) != 1 || got[0].ID != "site-8" {
 			t.Errorf("selected: %+v, %v", got, err)
 		}
 	})

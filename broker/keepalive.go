@@ -21,7 +21,7 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 	c.AllowIdle(protocol.KeepAliveTimeout)
 	if p.lander != nil {
 		_, stopping := req.Fields.Get(fleet.FieldStop)
-		p.lander.edges.KeepAlive(c.Context(), fleet.KeepAlive{Edge: hostID(c, string(edge)), Stopping: stopping}, edgePeer(c, req))
+		p.lander.edges.KeepSession(c.Context(), fleet.KeepAlive{Edge: hostID(c, string(edge)), Stopping: stopping}, edgePeer(c, req))
 	}
 	resp := handler.Success()
 	resp.AddField(protocol.FieldKeepAlive, "1")

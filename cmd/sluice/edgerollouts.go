@@ -148,22 +148,19 @@ overlays. The counts are those of today, so a replaced roll-out has no edge done
 		for _, one := range view.rollouts {
 			all = append(all, view.rollouts.Progress(one, view.edges))
 		}
-		return printAs(cmd, *asJSON, all, printRollouts)
+		return printAs(cmd, *asJSON, all, view.printRollouts)
 	})
 	return cmd
 }
 
-func printRollouts(w io.Writer, all []fleet.Progress) error {
+func (v fleetView) printRollouts(w io.Writer, all []fleet.Progress) error {
 	if len(all) == 0 {
 		return printLine(w, "no roll-outs")
 	}
 	rows, failures := [][]any{{"VERSION", "STARTED", "USER", "CHANGE", "EDGES", "STATE", "PROGRESS"}}, [][]any{{"VERSION", "FAILED AT", "CAUSE"}}
 	for _, p := range all {
 		rows = append(rows, []any{p.Version, p.Time.Format(time.RFC3339), p.User, changeOf(p.Rollout), nameIDs(p.Edges), p.State, p.Counts()})
-		if p.Stop != nil {
-			failures = append(failures, []any{p.Version, p.Stop.Edge, p.Stop.Cause})
-		}
-		for _, failure := range p.Failures {
+		for _, failure := range p.Failures(v.edges) {
 			failures = append(failures, []any{p.Version, failure.Edge, failure.Cause})
 		}
 	}

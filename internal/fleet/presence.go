@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -30,22 +29,19 @@ type KeepAlive struct {
 	Stopping bool // see FieldStop
 }
 
-// KeepAlive records a request on the connection whose context is session. Such a request needs no right, so it does
-// not add the edge to the list. The session counts all the same, because it begins before the first report.
-func (t *Table) KeepAlive(session context.Context, k KeepAlive, from Peer) {
+// KeepSession is KeepAlive for a request on the connection whose context is session. The session counts also for an
+// edge that is not listed, because it begins before the first report.
+func (t *Table) KeepSession(session context.Context, k KeepAlive, from Peer) {
+	t.KeepAlive(k.Edge, from)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if cargo.CheckEdge(k.Edge) != nil || !t.owns(from, k.Edge) {
 		return
 	}
 	t.countSessionLocked(session, k)
-	e := t.entries[k.Edge]
-	if e == nil {
-		return
+	if e := t.entries[k.Edge]; e != nil && t.sessionCounts[k.Edge] > 0 {
+		e.closed, e.stopped = false, false
 	}
-	e.touch(time.Since(t.opened))
-	e.closed, e.stopped = e.closed && t.sessionCounts[k.Edge] == 0, false
-	e.address = cmp.Or(e.address, from.Addr.Unmap())
 }
 
 // countSessionLocked counts a session until it ends, for the first edge that it names. A notice stays with its session,
@@ -105,7 +101,7 @@ func (t *Table) askPeers(ctx context.Context, ids []string) {
 	lists := make(chan []Edge, len(peers))
 	for _, peer := range peers {
 		go func() {
-			edges, _ := peer.List(ctx, ids...)
+			edges, _ := peer.ListSome(ctx, ids)
 			lists <- edges
 		}()
 	}

@@ -15,11 +15,11 @@ import (
 func connect(t *testing.T, table *Table, id string) (closeSession func(stopping bool)) {
 	t.Helper()
 	session, cancel := context.WithCancel(t.Context())
-	table.KeepAlive(session, KeepAlive{Edge: id}, site)
+	table.KeepSession(session, KeepAlive{Edge: id}, site)
 	mustReport(t, table, Report{Edge: id, Figures: Figures{Interval: IdleInterval}}, site)
 	return func(stopping bool) {
-		table.KeepAlive(session, KeepAlive{Edge: id, Stopping: stopping}, site)
-		table.KeepAlive(session, KeepAlive{Edge: id}, site) // a downlink that ends asks for no more pings
+		table.KeepSession(session, KeepAlive{Edge: id, Stopping: stopping}, site)
+		table.KeepSession(session, KeepAlive{Edge: id}, site) // a downlink that ends asks for no more pings
 		cancel()
 		synctest.Wait()
 	}

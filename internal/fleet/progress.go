@@ -18,12 +18,7 @@ type Progress struct {
 	Failed   int    `json:"failed"`   // have rejected it or rolled it back
 	Withheld int    `json:"withheld"` // keep another version, because it was stopped, replaced or taken back
 	Skipped  int    `json:"skipped"`  // are too old, or do not allow it
-	// Failures has the causes of the first failed edges, other than that of Stop.
-	Failures []Stop `json:"failures,omitempty"`
 }
-
-// maxFailures bounds Progress.Failures.
-const maxFailures = 20
 
 // Progress counts the edges of a roll-out.
 func (all Rollouts) Progress(r *Rollout, edges []Edge) Progress {
@@ -36,10 +31,6 @@ func (all Rollouts) Progress(r *Rollout, edges []Edge) Progress {
 		}
 		*p.counterOf(all, e)++
 		held = held || e.ConfigHeld && (r.Undoes != "" || r == all.newestFor(e.ID, all.stands))
-		cause, failed := strings.CutPrefix(e.ConfigFailure, string(r.Version)+": ")
-		if failed && len(p.Failures) < maxFailures && (r.Stop == nil || r.Stop.Edge != e.ID) {
-			p.Failures = append(p.Failures, Stop{e.ID, cause})
-		}
 	}
 	switch {
 	case all.undoOf(r.Version) != nil:
@@ -56,6 +47,23 @@ func (all Rollouts) Progress(r *Rollout, edges []Edge) Progress {
 		p.State = "replaced"
 	}
 	return p
+}
+
+// maxFailures bounds the result of Failures.
+const maxFailures = 20
+
+// Failures returns the roll-out's Stop, and then the first other edges that are listed with its failure.
+func (r *Rollout) Failures(edges []Edge) (found []Stop) {
+	if r.Stop != nil {
+		found = append(found, *r.Stop)
+	}
+	for _, e := range edges {
+		cause, failed := strings.CutPrefix(e.ConfigFailure, string(r.Version)+": ")
+		if failed && len(found) < maxFailures && (r.Stop == nil || r.Stop.Edge != e.ID) {
+			found = append(found, Stop{e.ID, cause})
+		}
+	}
+	return found
 }
 
 // Concerns reports whether an edge counts in the roll-out's Progress.

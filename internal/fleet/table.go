@@ -112,6 +112,16 @@ func (t *Table) touch(id string, from Peer) *entry {
 	return e
 }
 
+// KeepAlive records a request from an edge if it is listed. Such a request needs no right, so it adds none.
+func (t *Table) KeepAlive(id string, from Peer) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[id]; e != nil && t.owns(from, id) {
+		e.touch(time.Since(t.opened))
+		e.address = cmp.Or(e.address, from.Addr.Unmap())
+	}
+}
+
 // Report records a report, or returns ErrFull or ErrOtherUser.
 func (t *Table) Report(r Report, from Peer) error {
 	err := t.report(&r, from)

@@ -253,7 +253,7 @@ func TestAnIdBelongsToItsUserUntilItIsForgotten(t *testing.T) {
 			connection.Touch("plant7", time.Now(), func() Peer { return other })
 		}
 		table.Touch("plant7", other)
-		table.KeepAlive(t.Context(), KeepAlive{Edge: "plant7"}, other)
+		table.KeepSession(t.Context(), KeepAlive{Edge: "plant7"}, other)
 		if err := table.Report(Report{Edge: "plant7"}, other); !errors.Is(err, ErrOtherUser) {
 			t.Errorf("another user's report: %v", err)
 		}

@@ -65,8 +65,11 @@ var ErrUnsupported = errors.New("it keeps no list of edges")
 // A Caller sends a request to one broker or edge and returns its response, whatever the code.
 type Caller func(ctx context.Context, req *protocol.Command) (*protocol.Command, error)
 
-// List fetches the broker's edges with some ids, or all without ids. An older broker always returns all.
-func (call Caller) List(ctx context.Context, ids ...string) ([]Edge, error) {
+// List fetches all edges of the broker.
+func (call Caller) List(ctx context.Context) ([]Edge, error) { return call.ListSome(ctx, nil) }
+
+// ListSome fetches the broker's edges with some ids, or all without ids. An older broker always returns all.
+func (call Caller) ListSome(ctx context.Context, ids []string) ([]Edge, error) {
 	var edges []Edge
 	for after := ""; ; {
 		var page Page

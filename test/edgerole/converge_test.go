@@ -97,7 +97,7 @@ func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
 				late.run("sidecar.lanes=[{topics: [t], upstream: core}]", "sidecar.upstreams.core.token="+token.Text())
 				s.core.wantListed("late", "own file rollout-failed")
 				all := s.core.Broker().Edges().Manager().Rollouts()
-				wantText(t, fmt.Sprint(all.Progress(all[0], []fleet.Edge{s.core.listed("late").Edge}).Failures), "{late r")
+				wantText(t, fmt.Sprint(all[0].Failures([]fleet.Edge{s.core.listed("late").Edge})), "{late r")
 				attempts := strings.Count(late.Log.String(), "change requested")
 				time.Sleep(time.Minute)
 				if n := strings.Count(late.Log.String(), "change requested"); n != attempts {
