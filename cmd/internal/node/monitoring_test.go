@@ -89,11 +89,15 @@ func TestPromtoolAcceptsRulesAndDashboard(t *testing.T) {
 	promtool(t, "", "check", "rules", file)
 }
 
-// scrapeFleet returns the metrics of an edge with a backlog and a dead letter, and of its core after it has gone quiet.
+// scrapeFleet returns the metrics of an edge with a backlog and a dead letter, and of its core after it has
+// stopped and after it has gone quiet.
 func scrapeFleet(t *testing.T) (scrapes []string) {
 	synctest.Test(t, func(t *testing.T) {
-		network := memnet.New()
-		core := nodetest.Start(t, network, t.TempDir(), adminListen, "roles=namesrv,broker", "broker.max_message=1KiB")
+		network, dir := memnet.New(), t.TempDir()
+		nodetest.Start(t, network, dir, "roles=namesrv,broker").Stop()
+		const stopped = `{"rollouts": [{"version": "1-abcd", "edges": ["*"], "stop": {"edge": "lossy"}}]}`
+		fixture.WriteFile(t, filepath.Join(dir, "broker", "config", "edges.json.rollouts.json"), stopped)
+		core := nodetest.Start(t, network, dir, adminListen, "roles=namesrv,broker", "broker.max_message=1KiB")
 		edge := nodetest.Start(t, network, t.TempDir(), "admin.listen=127.0.0.1:0", "roles=sidecar",
 			"sidecar.upstreams={core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}, away: {kind: rocketmq, namesrv: [127.0.0.1:1]}}",
 			"sidecar.routes=[{topics: [demo], upstream: core}, {topics: [demo], upstream: away}]",
@@ -107,8 +111,10 @@ func scrapeFleet(t *testing.T) (scrapes []string) {
 		time.Sleep(3 * time.Minute)
 		scrapes = append(scrapes, adminClient{t: t, network: network, addr: edge.Addr(node.Admin)}.expect("/metrics", http.StatusOK))
 		edge.Stop()
-		time.Sleep(15 * time.Minute)
-		scrapes = append(scrapes, adminClient{t: t, network: network, addr: adminAddr}.expect("/metrics", http.StatusOK))
+		for _, pause := range []time.Duration{time.Minute, 15 * time.Minute} {
+			time.Sleep(pause)
+			scrapes = append(scrapes, adminClient{t: t, network: network, addr: adminAddr}.expect("/metrics", http.StatusOK))
+		}
 	})
 	return scrapes
 }
