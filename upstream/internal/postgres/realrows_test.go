@@ -137,13 +137,13 @@ func TestFaultOfTheDatabaseIsAnOutage(t *testing.T) {
 		CREATE FUNCTION no_space() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE disk_full USING MESSAGE = 'No space left on device'; END $$`)
 	const grant = `GRANT INSERT ON readings TO shop;`
 	for cause, c := range map[string]struct{ fault, repair string }{
-		`column "raw_body" of relation "readings" does not exist`: {`ALTER TABLE readings DROP raw_body`, `ALTER TABLE readings ADD raw_body bytea`},
-		`permission denied for table readings`:                    {`REVOKE INSERT ON readings FROM shop`, grant},
-		`permission denied for table sluice_cursors`:              {`REVOKE UPDATE ON sluice_cursors FROM shop`, `GRANT UPDATE ON sluice_cursors TO shop`},
-		`cannot be created: «permission denied for schema public»`:  {`DROP TABLE readings`, createTable("readings") + grant},
-		`read-only transaction`:                                   {`ALTER USER shop SET default_transaction_read_only = on`, `ALTER USER shop RESET ALL`},
-		`No space left on device`:                                 {`CREATE TRIGGER t BEFORE INSERT ON readings EXECUTE FUNCTION no_space()`, `DROP TRIGGER t ON readings`},
-		`null value in column "site"`:                             {`ALTER TABLE readings ADD site text NOT NULL`, `ALTER TABLE readings ALTER site SET DEFAULT ''`},
+		`column "raw_body" of relation "readings" does not exist`:  {`ALTER TABLE readings DROP raw_body`, `ALTER TABLE readings ADD raw_body bytea`},
+		`permission denied for table readings`:                     {`REVOKE INSERT ON readings FROM shop`, grant},
+		`permission denied for table sluice_cursors`:               {`REVOKE UPDATE ON sluice_cursors FROM shop`, `GRANT UPDATE ON sluice_cursors TO shop`},
+		`cannot be created: «permission denied for schema public»`: {`DROP TABLE readings`, createTable("readings") + grant},
+		`read-only transaction`:                                    {`ALTER USER shop SET default_transaction_read_only = on`, `ALTER USER shop RESET ALL`},
+		`No space left on device`:                                  {`CREATE TRIGGER t BEFORE INSERT ON readings EXECUTE FUNCTION no_space()`, `DROP TRIGGER t ON readings`},
+		`null value in column "site"`:                              {`ALTER TABLE readings ADD site text NOT NULL`, `ALTER TABLE readings ALTER site SET DEFAULT ''`},
 		`reached maximum value of sequence`: {
 			`ALTER TABLE readings ADD n int GENERATED ALWAYS AS IDENTITY (MAXVALUE 2)`, `ALTER TABLE readings ALTER n SET MAXVALUE 100`,
 		},
