@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
@@ -42,7 +41,7 @@ func (s server) audit(ctx context.Context) ([]AuditEntry, error) {
 	}
 	err := call.Decode(ctx, protocol.NewRequest(protocol.ListAudit, nil, nil), &log)
 	switch {
-	case s.nameServer && (errors.Is(err, fleet.ErrUnsupported) || strings.Contains(errorText(err), readOnlyRemark)):
+	case s.nameServer && errors.Is(err, fleet.ErrUnsupported), s.copiesItsMaster(err):
 		return nil, nil
 	case errors.Is(err, fleet.ErrUnsupported):
 		err = errors.New("it keeps no audit log; it is Apache's, or an earlier release of Sluice")

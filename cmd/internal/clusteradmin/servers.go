@@ -230,7 +230,7 @@ func (a *Admin) change(unneeded error, f func(server) (changed bool, err error))
 	for _, s := range a.servers {
 		s.warnings = new([]string)
 		changed, err := f(s)
-		if s.nameServer && strings.Contains(errorText(err), readOnlyRemark) { // it copies its master's table
+		if s.copiesItsMaster(err) {
 			changed, err = false, nil
 		}
 		changes = append(changes, Change{Server: s.name, Changed: changed && err == nil, Error: errorText(err), Warnings: *s.warnings})
@@ -248,4 +248,9 @@ func errorText(err error) string {
 		return ""
 	}
 	return err.Error()
+}
+
+// copiesItsMaster reports whether an error comes from the name server in a slave's process, which copies its master's tables.
+func (s server) copiesItsMaster(err error) bool {
+	return s.nameServer && strings.Contains(errorText(err), readOnlyRemark)
 }
