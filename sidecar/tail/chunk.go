@@ -18,16 +18,21 @@ type chunk struct {
 
 func (c *chunk) end() int64 { return c.at + int64(len(c.data)) }
 
+// prepareSplitter sets the splitter up for a file.
+func (d *Door) prepareSplitter(l *logFiles, f *file) {
+	d.splitter.source, d.splitter.encoding = l.source, f.Encoding
+	for of, r := range f.recovered {
+		d.splitter.recovered[of] = r.stored
+	}
+}
+
 // readChunk reads and verifies the content at the file's offset.
 func (d *Door) readChunk(l *logFiles, f *file) (c chunk, err error) {
 	if f.Offset == f.First.At && f.First.Len < len(utf8Mark) { // the byte order mark may have been incomplete
 		first, _ := readAt(f.content(), make([]byte, len(utf8Mark)), f.Offset) // an error recurs below
 		f.Encoding = detectEncoding(first, f.Encoding)
 	}
-	d.splitter.source, d.splitter.encoding = l.source, f.Encoding
-	for of, r := range f.recovered {
-		d.splitter.recovered[of] = r.stored
-	}
+	d.prepareSplitter(l, f)
 	c.at = f.Offset - int64(f.Before.Len)
 	size := d.splitter.window()
 	if !f.Gzip {

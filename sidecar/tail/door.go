@@ -2,9 +2,9 @@
 //
 // A log is the live file under a configured name, together with the files that rotation has made of it.
 // Its files are read in order, the oldest first. A scan (scan.go) recognizes files by inode and content;
-// a pass (read.go) stores their new lines. The files are the only buffer: while the spool accepts nothing,
-// positions stay where they are. They are saved every few seconds (state.go), and the messages carry the
-// progress since then (checkpoint.go), so that a crash repeats no line.
+// a pass (read.go) stores their new lines, those of a busy log in batches (pending.go). The files are the only
+// buffer: while the spool accepts nothing, positions stay where they are. They are saved every few seconds
+// (state.go), and the messages carry the progress since then (checkpoint.go), so that a crash repeats no line.
 package tail
 
 import (
@@ -28,7 +28,7 @@ import (
 )
 
 const (
-	gather    = 50 * time.Millisecond // after an event, for more lines to share the flush
+	gather    = 50 * time.Millisecond // between reads of a busy log, and from any other event to its scan
 	retry     = time.Second           // after lines were not stored
 	saveEvery = 5 * time.Second       // while positions move
 	linger    = time.Minute           // without a change, until a file's writer is assumed to have left it
@@ -95,6 +95,8 @@ type Door struct {
 	batch     batch
 	inflating *file // the gzip file that was read last
 
+	pendingBytes int // of the pending chunks of all logs
+
 	progressed               bool // the last pass left a log with more to store
 	postponed                bool // it left a log that cannot be read yet
 	scanProblem, readProblem error
@@ -144,7 +146,7 @@ func (d *Door) run(ctx context.Context, openNotifier func() (notifier, error)) {
 	w := newWatch(d.o, openNotifier)
 	defer w.close()
 	for ctx.Err() == nil {
-		if d.scanIfDue() && w.cover(d.dirs) {
+		if d.scanIfDue(ctx) && w.cover(d.dirs) {
 			d.stale = true // a change before the new watch caused no event
 		}
 		d.pass(ctx)
@@ -152,15 +154,21 @@ func (d *Door) run(ctx context.Context, openNotifier func() (notifier, error)) {
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
+	d.storePending(last)
 	if err := d.save(last); err != nil {
 		d.o.Logger.Warn("cannot save the positions of log files; the next start recovers them from the spool", "err", err)
 	}
 }
 
 // scanIfDue reports whether it has scanned. Large scans are spaced to take about a fifth of the time.
-func (d *Door) scanIfDue() bool {
+func (d *Door) scanIfDue(ctx context.Context) bool {
+	d.stale = d.stale || !d.rescanAt.IsZero() && !d.now().Before(d.rescanAt)
+	if !d.stale {
+		return false
+	}
+	d.storePending(ctx)
 	began := d.now()
-	if d.stale = d.stale || !d.rescanAt.IsZero() && !began.Before(d.rescanAt); !d.stale || began.Before(d.scanFrom) {
+	if began.Before(d.scanFrom) {
 		return false
 	}
 	d.stale, d.rescanAt = false, time.Time{}
@@ -195,6 +203,9 @@ func (d *Door) visit(ctx context.Context, l *logFiles) {
 	switch more, err := d.readLog(ctx, l); {
 	case errors.Is(err, errRaced):
 		l.blocked, d.stale = true, true
+		d.storePending(ctx) // memory may have the only copy
+	case errors.Is(err, errPending):
+		d.due[l] = l.pending.storeBy
 	case errors.Is(err, errBusy):
 		d.postponed = true
 	case more:

@@ -20,6 +20,9 @@ type logFiles struct {
 	upgraded bool      // its positions are of an earlier version, which did not record history in subdirectories
 	rotation *rotation // noticed, but its files are not all adopted yet
 	guessed  []*file   // put in a guessed order, until all new files are adopted
+
+	storedAt time.Time     // when the live file was last stored to its end; zero after a scan
+	pending  *pendingChunk // nil if no lines are pending
 }
 
 // live returns the file that the log's name leads to, or nil.

@@ -149,7 +149,7 @@ func (h *host) read() {
 func (h *host) step() bool {
 	d := h.door
 	d.scanFrom = time.Time{}
-	d.scanIfDue()
+	d.scanIfDue(h.t.Context())
 	d.pass(h.t.Context())
 	if !d.stale && !d.progressed && !d.rescanAt.IsZero() && slices.ContainsFunc(slices.Collect(maps.Values(d.logs)), func(l *logFiles) bool { return l.blocked }) {
 		h.ahead += rewriteWait

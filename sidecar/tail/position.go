@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"io"
+	"slices"
+	"sync"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -22,11 +24,16 @@ type mark struct {
 
 func markOf(at int64, data []byte) mark { return mark{at, len(data), xxhash.Sum64(data)} }
 
+// markBuffers saves several allocations for each read of a log.
+var markBuffers = sync.Pool{New: func() any { return new([markBytes]byte) }}
+
 func (m mark) matches(r io.ReaderAt) (bool, error) {
 	if m.Len == 0 {
 		return true, nil
 	}
-	data, err := readAt(r, make([]byte, m.Len), m.At)
+	buf := markBuffers.Get().(*[markBytes]byte)
+	defer markBuffers.Put(buf)
+	data, err := readAt(r, slices.Grow(buf[:0], m.Len)[:m.Len], m.At)
 	return markOf(m.At, data) == m, ignoreDamage(err)
 }
 
@@ -107,16 +114,20 @@ func (p *position) intact(r io.ReaderAt, size int64) (bool, error) {
 // markLastData returns the mark of the last data between two offsets, or an empty one. It bisects the zeros at the
 // end of a preallocated file, which may be too many to read at each write.
 func markLastData(r io.ReaderAt, from, to int64) (mark, error) {
-	buf, end := make([]byte, markBytes), from
+	buf, end := markBuffers.Get().(*[markBytes]byte), from
+	defer markBuffers.Put(buf)
 	for low, at := from, max(to-markBytes, from); low < to; at = low + (to-low)/markBytes/2*markBytes {
 		block, err := readAt(r, buf[:min(to-at, markBytes)], at)
 		if err != nil {
 			return mark{}, err
 		}
-		if n := len(trimZeros(block)); n > 0 {
-			end, low = at+int64(n), at+markBytes
-		} else {
+		switch data := trimZeros(block); {
+		case len(data) == 0:
 			to = at
+		case at+markBytes >= to && (at == from || len(data) == markBytes): // the block is the whole mark
+			return markOf(at, data), nil
+		default:
+			end, low = at+int64(len(data)), at+markBytes
 		}
 	}
 	from = max(end-markBytes, from)

@@ -323,20 +323,25 @@ func TestEveryLineArrivesOnceAndInOrder(t *testing.T) {
 		for range 60 {
 			h.event()
 		}
-		h.catchUp()
-		h.idle()
-		for _, p := range h.programs {
-			p.checkGuesses(h.steppedBack)
-			got, want := h.arrived(p.name), p.want
-			if h.steppedBack { // otherwise even a guess must be right
-				want = p.wantWithGuesses(got)
-			}
-			if !slices.Equal(got, want) {
-				t.Errorf("%s:\n got %s\nwant %s", p.name, abridge(got), abridge(want))
-			}
-		}
-		h.expectGaps()
+		h.expectEveryLine()
 	})
+}
+
+// expectEveryLine lets the input catch up, and compares the stored lines with the written ones.
+func (h *history) expectEveryLine() {
+	h.catchUp()
+	h.idle()
+	for _, p := range h.programs {
+		p.checkGuesses(h.steppedBack)
+		got, want := h.arrived(p.name), p.want
+		if h.steppedBack { // otherwise even a guess must be right
+			want = p.wantWithGuesses(got)
+		}
+		if !slices.Equal(got, want) {
+			h.t.Errorf("%s:\n got %s\nwant %s", p.name, abridge(got), abridge(want))
+		}
+	}
+	h.expectGaps()
 }
 
 // abridge returns the numbers of lines, and "h" for a header.

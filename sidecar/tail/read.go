@@ -96,12 +96,18 @@ func (d *Door) readFile(ctx context.Context, l *logFiles, f *file, final bool) (
 	if err != nil {
 		return false, err
 	}
+	if d.keepPending(l, f, c) {
+		return false, errPending
+	}
 	final = final && (c.damage == nil || !d.recent(f.verified))
 	if more, err = d.storeChunk(ctx, l, f, c, final); more || err != nil {
 		return more, err
 	}
 	if f.Gzip {
 		return false, d.finishGzip(l, f, c.damage)
+	}
+	if f == l.live() && len(d.splitter.records) > 0 {
+		l.storedAt = d.now()
 	}
 	f.dirty = false
 	return false, nil

@@ -121,7 +121,7 @@ func TestReplacementByALongerCopyAddsOnlyTheNewLines(t *testing.T) {
 	h.door.stale = true
 	for range 3 {
 		h.door.scanFrom = time.Time{}
-		h.door.scanIfDue()
+		h.door.scanIfDue(h.t.Context())
 	}
 	h.write("app.log", "a\nb\nc\n")
 	h.expect("a", "b", "c")

@@ -55,7 +55,7 @@ func (d *Door) scan() {
 	logs := slices.SortedFunc(maps.Values(d.logs), func(a, b *logFiles) int { return compareLength(b.name, a.name) })
 	for _, l := range logs {
 		s.reserved[s.liveEntry(l.name)] = true
-		l.blocked = false
+		l.blocked, l.storedAt = false, time.Time{}
 		for _, f := range l.files {
 			s.block(l, s.findByInode(l, f))
 		}

@@ -56,11 +56,21 @@ func (b *batch) uniqueKey(f *file, r *record) string {
 	if strings.HasPrefix(f.ID, compactIDs) {
 		b.hashed = binary.BigEndian.AppendUint64(b.hashed, place>>16)
 		sum := sha256.Sum256(b.hashed)
-		return fmt.Sprintf("%X%08X%04X", sum[:10], crc32.ChecksumIEEE(r.body)&math.MaxInt32, uint16(place))
+		key := binary.BigEndian.AppendUint32(sum[:10], crc32.ChecksumIEEE(r.body)&math.MaxInt32)
+		return upperHex(binary.BigEndian.AppendUint16(key, uint16(place)))
 	}
 	b.hashed = append(binary.BigEndian.AppendUint64(b.hashed, place), r.body...)
 	sum := sha256.Sum256(b.hashed)
-	return fmt.Sprintf("%X", sum[:16])
+	return upperHex(sum[:16])
+}
+
+func upperHex(key []byte) string {
+	const digits = "0123456789ABCDEF"
+	text := make([]byte, 0, 32)
+	for _, c := range key {
+		text = append(text, digits[c>>4], digits[c&15])
+	}
+	return string(text)
 }
 
 func (b *batch) add(f *file, r *record, mark landing.Mark) {

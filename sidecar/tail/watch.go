@@ -17,7 +17,8 @@ type watch struct {
 	poll     *time.Ticker
 	notifier notifier // the zero value if none could be opened
 	log      *slog.Logger
-	warned   bool // the watch limit has been logged
+	warned   bool      // the watch limit has been logged
+	woke     time.Time // when wait last returned
 }
 
 func newWatch(o Options, open func() (notifier, error)) *watch {
@@ -49,10 +50,11 @@ func (w *watch) cover(dirs []string) (added bool) {
 }
 
 // wait returns after idle or, if eager, shortly after an event. It passes writes to written, which says
-// whether they matter, and reports whether a scan is needed.
+// whether they matter, and reports whether a scan is needed. A write after a pause ends it at once, which saves a wake-up.
 func (w *watch) wait(ctx context.Context, idle time.Duration, eager bool, written func(path string) bool) (rescan bool) {
-	timer, woken := time.NewTimer(idle), idle <= gather || !eager
+	timer, deadline := time.NewTimer(idle), time.Now().Add(idle)
 	defer timer.Stop()
+	defer func() { w.woke = time.Now() }()
 	for {
 		select {
 		case <-ctx.Done():
@@ -69,9 +71,18 @@ func (w *watch) wait(ctx context.Context, idle time.Duration, eager bool, writte
 			}
 			rescan = rescan || e.Op != fsnotify.Write
 		}
-		if !woken {
-			woken = true
-			timer.Reset(gather)
+		now := time.Now()
+		next := w.woke.Add(gather)
+		if rescan { // the steps of a rotation share a scan
+			next = now.Add(gather)
+		}
+		switch {
+		case !eager || !next.Before(deadline):
+		case !next.After(now):
+			return rescan
+		default:
+			deadline = next
+			timer.Reset(next.Sub(now))
 		}
 	}
 }
