@@ -2,10 +2,10 @@ package httpapi
 
 import (
 	"bytes"
-	"compress/gzip"
 	"io"
 	"sync"
 
+	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
 
 	"github.com/sluicemq/sluice/protocol/message"

@@ -29,6 +29,7 @@ type URL struct {
 	PerTopic bool
 
 	path, query template.Template
+	fixed       *url.URL // the URL of every message; nil if the templates have placeholders
 }
 
 var (
@@ -69,8 +70,12 @@ func ParseURL(text string) (u *URL, err error) {
 	}
 	u.Example.RawQuery, u.Input = u.query.Example(), inputPath.MatchString(u.Example.Path)
 	u.PerMessage = u.path.VariesInQueue() || u.query.VariesInQueue()
-	u.PerTopic = slices.Contains(append(u.path.Fields(), u.query.Fields()...), "topic")
-	return u, nil
+	fields := append(u.path.Fields(), u.query.Fields()...)
+	u.PerTopic = slices.Contains(fields, "topic")
+	if len(fields) == 0 {
+		u.fixed, err = u.For(new(message.Message))
+	}
+	return u, err
 }
 
 func parseServer(scheme, host string) (link.Server, error) {
@@ -104,6 +109,9 @@ func (u *URL) Has(other *url.URL) bool {
 
 // For returns the URL of a message. It fails if a value would lead to another path than the template means.
 func (u *URL) For(m *message.Message) (*url.URL, error) {
+	if u.fixed != nil {
+		return new(*u.fixed), nil
+	}
 	filled := *u.Example
 	filled.RawPath, filled.RawQuery = string(u.path.AppendEscaped(nil, m, appendEscaped)), string(u.query.AppendEscaped(nil, m, appendEscaped))
 	meant := strings.Split(u.Example.EscapedPath(), "/")

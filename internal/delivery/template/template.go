@@ -162,6 +162,10 @@ func (p *piece) appendValue(dst, value []byte) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')
 	for len(value) > 0 {
+		if n := plainPrefix(value); n > 0 {
+			dst, value = append(dst, value[:n]...), value[n:]
+			continue
+		}
 		r, n := utf8.DecodeRune(value)
 		value = value[n:]
 		switch {
@@ -174,6 +178,16 @@ func (p *piece) appendValue(dst, value []byte) []byte {
 		}
 	}
 	return append(dst, '"')
+}
+
+// plainPrefix returns the number of leading bytes that are ASCII and need no escape in a JSON string.
+func plainPrefix(text []byte) int {
+	for i, c := range text {
+		if c < ' ' || c >= utf8.RuneSelf || c == '"' || c == '\\' {
+			return i
+		}
+	}
+	return len(text)
 }
 
 // Example returns the template's text with an x for each value, to check what surrounds the values.
