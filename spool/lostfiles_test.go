@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
+	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -84,6 +86,10 @@ var tamperings = []tampering{
 	{name: "active deleted", flush: true, loss: "ends before", change: func(s *tamperedStore) error { return os.Remove(s.segment(-2)) }},
 	{name: "active truncated", flush: true, loss: "ends before", change: func(s *tamperedStore) error { return os.Truncate(s.segment(-2), 0) }},
 	{name: "active rolled back", flush: true, loss: "ends before", change: func(s *tamperedStore) error { return s.rollBack(s.segment(-2)) }},
+	{name: "active replaced", flush: true, loss: "ends before", change: func(s *tamperedStore) error {
+		return os.Rename(s.backup+strings.TrimPrefix(s.segment(-2), s.dir), s.segment(-2))
+	}},
+	{name: "lock deleted", flush: true, change: func(s *tamperedStore) error { return os.Remove(filepath.Join(s.dir, "lock")) }},
 	{name: "prepared deleted", change: func(s *tamperedStore) error { return os.Remove(s.segment(-1)) }},
 	{name: "oldest deleted", loss: "oldest", change: func(s *tamperedStore) error { return os.Remove(s.segment(0)) }},
 	{name: "middle renamed", loss: "missing", change: func(s *tamperedStore) error { return os.Rename(s.segment(1), s.dir+"/moved") }},
@@ -131,10 +137,21 @@ func TestIdleSpoolNoticesLostFiles(t *testing.T) {
 	})
 }
 
+// trickle appends and flushes messages slowly enough for each flush to check the files.
+func trickle(t *testing.T, s *Spool, messages int) {
+	t.Helper()
+	for range messages {
+		time.Sleep(time.Millisecond)
+		_, err := tryPut(t, s, s.Queue("held", 0), "reading")
+		must(t, errors.Join(err, s.Flush(t.Context())))
+	}
+}
+
 func TestFlushNoticesLostFiles(t *testing.T) {
 	eachTampering(t, func(c tampering) bool { return c.flush }, func(t *testing.T, c tampering) {
-		for _, mode := range []FlushMode{FlushSync, FlushAsync} {
+		for i, mode := range []FlushMode{FlushSync, FlushAsync, FlushSync, FlushAsync} {
 			s := newTamperedStore(t, mode, false)
+			trickle(t, s.Spool, i/2*3) // after these, the check uses the open file
 			must(t, c.change(s))
 			time.Sleep(time.Millisecond)
 			_, err := tryPut(t, s.Spool, s.Queue("held", 0), "late")
@@ -144,6 +161,31 @@ func TestFlushNoticesLostFiles(t *testing.T) {
 			if !errors.Is(err, ErrBroken) || !errors.Is(s.Writable(), ErrBroken) {
 				t.Errorf("%v: %v", mode, err)
 			}
+		}
+	})
+}
+
+// An openCounter counts the files that are opened.
+type openCounter struct {
+	segment.FS
+	opened atomic.Int64
+}
+
+func (c *openCounter) Open(name string) (segment.File, error) {
+	c.opened.Add(1)
+	return c.FS.Open(name)
+}
+
+func TestFlushOpensNoFileWhileAllAreInPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, o := &openCounter{FS: testfs.New()}, testOptions(t, t.TempDir())
+		o.FS = disk
+		s := openRole(t, o, Standalone)
+		trickle(t, s, 3)
+		disk.opened.Store(0)
+		trickle(t, s, 10)
+		if n := disk.opened.Load(); n != 0 {
+			t.Errorf("10 flushes opened %d files", n)
 		}
 	})
 }

@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 	"sync/atomic"
 
@@ -100,6 +101,27 @@ func (s *Segment) WriteAt(p []byte, offset int64) (int, error) {
 		s.noteWritten(at + int64(n))
 	}
 	return n, err
+}
+
+// ReadAt reads from the open file at a log offset inside the segment. Unlike a read of Data, it lets other
+// goroutines run while the disk hangs. It fails for a sealed segment.
+func (s *Segment) ReadAt(p []byte, offset int64) (int, error) {
+	s.fileMu.RLock()
+	defer s.fileMu.RUnlock()
+	if s.file == nil {
+		return 0, fs.ErrClosed
+	}
+	return s.file.ReadAt(p, offset-s.base)
+}
+
+// Stat describes the open file, whatever its name leads to by now. Only the operating system's files support it.
+func (s *Segment) Stat() (fs.FileInfo, error) {
+	s.fileMu.RLock()
+	defer s.fileMu.RUnlock()
+	if f, ok := s.file.(interface{ Stat() (fs.FileInfo, error) }); ok {
+		return f.Stat()
+	}
+	return nil, errors.ErrUnsupported
 }
 
 // Sync makes the segment's bytes durable. Once it, or the sync of a fill step,

@@ -42,7 +42,9 @@ type verifier struct {
 	verified atomic.Int64 // newest at the last check; an older copy of the file lacks it, even after further writes
 	full     fullSegments
 
-	dueAt int64 // of the next flush's check, in the stallWatch's time; only the running flush uses it
+	// Only the running flush uses these.
+	dueAt int64 // of the next flush's check, in the stallWatch's time
+	open  openTail
 
 	// Only CheckFiles uses these.
 	nextFile int
@@ -62,7 +64,16 @@ func (v *verifier) verifyFlush() error {
 		return nil
 	}
 	v.dueAt = now + int64(verifyInterval)
-	return fileLoss(v.verifyTail())
+	if newest := v.newest.Load(); v.open.has(v.log.dir, v.verified.Load(), newest) {
+		v.verified.Store(newest)
+		return nil
+	}
+	v.open.identify(v.log.dir, v.log.segments.Last())
+	err := v.verifyTail()
+	if err != nil {
+		v.open = openTail{}
+	}
+	return fileLoss(err)
 }
 
 // CheckFiles breaks the log if one of its files is gone or has lost records, and reports whether all are in
@@ -98,15 +109,10 @@ func fileLoss(err error) error {
 }
 
 func (v *verifier) verifyFiles() error {
-	// Opening the active segment for writing also reveals a read-only disk and a lost directory.
-	active := v.log.segments.Last()
-	if err := v.verifyRecords(active); err != nil {
-		return err
-	}
 	if err := v.verifyTail(); err != nil {
 		return err
 	}
-	for _, seg := range []*segment.Segment{active, v.log.segments.Next()} {
+	for _, seg := range []*segment.Segment{v.log.segments.Last(), v.log.segments.Next()} {
 		if err := v.checkSegment(seg); err != nil {
 			return err
 		}
@@ -127,10 +133,11 @@ func (v *verifier) verifyFiles() error {
 	return nil
 }
 
-// verifyTail looks for the newest record, and for the one that was the newest at the last call.
+// verifyTail looks for the newest record, and for the one that was the newest at the last call. It always opens
+// the active segment for writing, which also reveals a read-only disk and a lost directory.
 func (v *verifier) verifyTail() error {
-	offsets := []int64{v.verified.Load(), v.newest.Load()}
-	for _, seg := range slices.Compact([]*segment.Segment{v.log.segments.Find(offsets[0]), v.log.segments.Find(offsets[1])}) {
+	offsets, segments := []int64{v.verified.Load(), v.newest.Load()}, v.log.segments
+	for _, seg := range slices.Compact([]*segment.Segment{segments.Find(offsets[0]), segments.Find(offsets[1]), segments.Last()}) {
 		if err := v.verifyRecords(seg, offsets...); err != nil {
 			return err
 		}
@@ -165,8 +172,13 @@ func lacksRecord(f segment.File, seg *segment.Segment, at int64) bool {
 	if _, err := f.ReadAt(head, at-seg.Base()); err != nil && !errors.Is(err, io.EOF) {
 		return false
 	}
+	return !startsRecord(head, seg, at)
+}
+
+// startsRecord reports whether head is the start of a record that belongs at a log offset.
+func startsRecord(head []byte, seg *segment.Segment, at int64) bool {
 	size, offset := binary.BigEndian.Uint32(head), binary.BigEndian.Uint64(head[offsetField:])
-	return !isBlank(head, seg.End()-at) && (size == 0 || offset != uint64(at))
+	return isBlank(head, seg.End()-at) || size != 0 && offset == uint64(at)
 }
 
 // checkSegment checks the length of a segment, which may be nil, and the end of a full one that was modified.

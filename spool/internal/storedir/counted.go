@@ -2,6 +2,7 @@ package storedir
 
 import (
 	"errors"
+	"io/fs"
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/spool/segment"
@@ -54,6 +55,14 @@ func (f countedFile) FillZeros(offset, size int64) error {
 		f.written.Add(size)
 	}
 	return err
+}
+
+// Stat describes the open file, if it is one of the operating system.
+func (f countedFile) Stat() (fs.FileInfo, error) {
+	if file, ok := f.File.(interface{ Stat() (fs.FileInfo, error) }); ok {
+		return file.Stat()
+	}
+	return nil, errors.ErrUnsupported
 }
 
 // StorageEnd and PunchHole are there for files that can do it.

@@ -20,6 +20,9 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
+// LockFile is the name of the store's lock file.
+const LockFile = "lock"
+
 // A Dir is a locked store directory. Its methods may be called concurrently.
 type Dir struct {
 	FS     segment.FS
@@ -55,7 +58,7 @@ func Open(fsys segment.FS, root string, c *clock.Clock, logger *slog.Logger) (*D
 		return nil, err
 	}
 	var err error
-	if d.lock, err = d.FS.Lock(d.Path("lock")); err != nil {
+	if d.lock, err = d.FS.Lock(d.Path(LockFile)); err != nil {
 		if pid, readErr := d.FS.ReadFile(d.Path(markerFile)); readErr == nil && errors.Is(err, segment.ErrLocked) {
 			return nil, fmt.Errorf("in use by process %s: %w", strings.TrimSpace(string(pid)), err)
 		}

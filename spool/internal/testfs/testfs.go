@@ -3,6 +3,7 @@ package testfs
 
 import (
 	"errors"
+	"io/fs"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -39,6 +40,14 @@ func wrap(f segment.File, err error) (segment.File, error) {
 func (f unsyncedFile) Sync() error {
 	_, err := f.Size()
 	return err
+}
+
+// Stat describes the open file, as the real one does.
+func (f unsyncedFile) Stat() (fs.FileInfo, error) {
+	if file, ok := f.File.(interface{ Stat() (fs.FileInfo, error) }); ok {
+		return file.Stat()
+	}
+	return nil, errors.ErrUnsupported
 }
 
 // sparseFile has the optional methods that files offer on Linux.
