@@ -59,3 +59,28 @@ func TestAnIdleStoreChecksItsDiskSeldomButBeforeAnAppend(t *testing.T) {
 		put(t, s, q, "third")
 	})
 }
+
+func TestSlowCursorCausesNoFurtherPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, o := &watchedDisk{FS: testfs.New()}, testOptions(t, t.TempDir())
+		o.FS = disk
+		s := mustOpen(t, o)
+		defer start(t, s)()
+		q := s.Queue("T", 0)
+		appendTo(t, s, "T", 0, 10)
+		c, err := s.Cursor("reader", q, 0)
+		must(t, err)
+		time.Sleep(2*time.Second + time.Second/3)
+		disk.checks.Store(0)
+		for offset := range int64(10) {
+			c.Advance(offset + 1)
+			time.Sleep(2 * time.Second)
+			if c.Durable() != offset+1 {
+				t.Fatalf("the cursor is saved at %d, want %d", c.Durable(), offset+1)
+			}
+		}
+		if n := disk.checks.Load(); n != 20 {
+			t.Errorf("the disk was checked %d times in 20 s, want 20", n)
+		}
+	})
+}

@@ -129,7 +129,7 @@ func (set *CursorSet) DiskFull() bool { return set.diskFull.Load() }
 func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
 	hurry := set.hurry // nil after a failure
 	for restUntil := time.Now(); set.moved.Wait(ctx); {
-		set.awaitSave(ctx, max(time.Until(restUntil), 0), hurry, urgent())
+		unhurried := set.awaitSave(ctx, max(time.Until(restUntil), 0), hurry, urgent())
 		if ctx.Err() != nil {
 			return
 		}
@@ -142,26 +142,31 @@ func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
 			if hurry = set.hurry; err != nil {
 				hurry = nil
 			}
-			set.store.dir.SpaceCheck.Notify()
+			if !unhurried || err != nil || urgent() { // otherwise retention's next regular pass is early enough
+				set.store.dir.SpaceCheck.Notify()
+			}
 		}
 		restUntil = time.Now().Add(9 * time.Since(start))
 	}
 }
 
 // awaitSave waits for rest and one interval, or SlowSaveFactor intervals while few messages are unsaved. hurry ends the wait.
-func (set *CursorSet) awaitSave(ctx context.Context, rest time.Duration, hurry wake.Signal, urgent bool) {
+// It reports whether it has waited for all those intervals.
+func (set *CursorSet) awaitSave(ctx context.Context, rest time.Duration, hurry wake.Signal, urgent bool) (unhurried bool) {
 	interval := set.store.o.CursorInterval
 	earliest := time.Now().Add(rest + interval)
 	if !urgent && set.Unsaved() < fewMoves {
 		select {
 		case <-set.movedFar:
 		case <-time.After(rest + SlowSaveFactor*interval):
+			return true
 		case <-ctx.Done():
 		case <-hurry:
-			return
+			return false
 		}
 	}
 	wake.SleepOr(ctx, time.Until(earliest), hurry)
+	return false
 }
 
 // load reads the cursors and moves each into its queue's range. Cursors that moved back are saved at
