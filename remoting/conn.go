@@ -84,6 +84,8 @@ func newConn(ep *endpoint, nc net.Conn) *Conn {
 	c.w = Writer{c: c, spare: ep.budget.Lease(membudget.Spare), lease: ep.budget.Lease(membudget.Output)}
 	if c.out.limit = queueMax; ep.budget != nil {
 		c.out.limit, c.sizedTurn = serverQueueMax, make(chan struct{}, 1)
+	} else {
+		c.out.writer = &keptWriter{due: make(chan struct{}, 1)}
 	}
 	c.ctx, c.cancel = context.WithCancelCause(ep.ctx)
 	c.open, c.endOpen = context.WithCancel(context.Background())

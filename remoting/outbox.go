@@ -31,6 +31,7 @@ type outbox struct {
 	limit    int             // bytes in the queue from which senders wait
 	turns    []chan struct{} // senders of large frames that wait to become the writer
 	bulky    atomic.Bool     // it keeps large buffers, which an idle connection need not
+	writer   *keptWriter     // nil on a server
 }
 
 // lockWithRoom returns with the lock held, once the queue has room. The wait ends
@@ -202,7 +203,7 @@ func (c *Conn) sendBytes(p []byte) error {
 // startWriting is called by whoever has set out.writing.
 func (c *Conn) startWriting(mode sendMode) {
 	if mode == deferred && c.tasks.enter() {
-		go c.writeQueue()
+		c.writeInBackground()
 		return
 	}
 	c.out.mu.Lock()
@@ -221,7 +222,7 @@ func (c *Conn) finishWriting(buf []byte) {
 			return
 		}
 		if c.tasks.enter() {
-			go c.writeQueue()
+			c.writeInBackground()
 			return
 		}
 		c.out.mu.Lock()
@@ -230,6 +231,43 @@ func (c *Conn) finishWriting(buf []byte) {
 		if !c.writeTaken(buf) {
 			return
 		}
+	}
+}
+
+// writeInBackground runs writeQueue on another goroutine. The caller has entered c.tasks for it.
+func (c *Conn) writeInBackground() {
+	switch w := c.out.writer; {
+	case w == nil:
+		go c.writeQueue()
+	case w.started.CompareAndSwap(false, true):
+		w.running.Go(func() {
+			for c.writeQueue(); w.await(); {
+				c.writeQueue()
+			}
+		})
+	default:
+		w.due <- struct{}{}
+	}
+}
+
+// A keptWriter is the goroutine that writes a client's queue. It stays between requests, because a new one would
+// have to grow its stack for TLS and compression each time. A server has too many connections for that.
+type keptWriter struct {
+	started atomic.Bool
+	due     chan struct{} // has space for the one request that outbox.writing allows
+	running sync.WaitGroup
+}
+
+func (w *keptWriter) await() bool {
+	_, open := <-w.due
+	return open
+}
+
+// stop ends the goroutine. The connection's tasks must have ended.
+func (w *keptWriter) stop() {
+	if w != nil {
+		close(w.due)
+		w.running.Wait()
 	}
 }
 

@@ -51,6 +51,7 @@ func (c *Conn) run(upgrade func() error) {
 	c.raw.Close()
 	c.failCalls()
 	<-c.tasks.shut()
+	c.out.writer.stop()
 	if c.ep.onClose != nil {
 		c.ep.onClose(c)
 	}
