@@ -21,6 +21,30 @@ type Receipt struct {
 	Broker string         `json:"broker,omitempty"` // at a core, the broker group of the queue
 }
 
+// appendLine appends what a json.Encoder would write. It spares the response to a single message the reflection.
+func (r Receipt) appendLine(b []byte) []byte {
+	b = appendJSONString(append(b, `{"id":`...), r.ID)
+	b = strconv.AppendInt(append(b, `,"queue":`...), int64(r.Queue), 10)
+	b = strconv.AppendInt(append(b, `,"offset":`...), r.Offset, 10)
+	if r.Level != 0 {
+		b = appendJSONString(append(b, `,"level":`...), r.Level.String())
+	}
+	if r.Broker != "" {
+		b = appendJSONString(append(b, `,"broker":`...), r.Broker)
+	}
+	return append(b, "}\n"...)
+}
+
+func appendJSONString(b []byte, s string) []byte {
+	for _, c := range []byte(s) {
+		if c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
+			quoted, _ := json.Marshal(s) // cannot fail for a string
+			return append(b, quoted...)
+		}
+	}
+	return append(append(append(b, '"'), s...), '"')
+}
+
 // An outcome summarizes the stored messages of a request.
 type outcome struct {
 	Level   protocol.Level `json:"level,omitzero"` // the lowest that a message has reached
@@ -68,7 +92,8 @@ func acknowledge(w http.ResponseWriter, stored []ingest.Stored, batch bool) {
 		return
 	}
 	receipts[0].Level = o.Level
-	o.respond(w, receipts[0])
+	beginJSON(w, o.status(w))
+	_, _ = w.Write(receipts[0].appendLine(make([]byte, 0, 128))) // fails when the client is gone
 }
 
 func invalid(format string, args ...any) error {
@@ -151,10 +176,15 @@ func statusOf(code protocol.ResponseCode) (int, time.Duration) {
 }
 
 func answer(w http.ResponseWriter, status int, v any) {
-	bePatient(w)
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(status)
+	beginJSON(w, status)
 	_ = json.NewEncoder(w).Encode(v) // fails when the client is gone
+}
+
+// beginJSON sends the header of a response with a JSON body.
+func beginJSON(w http.ResponseWriter, status int) {
+	bePatient(w)
+	w.Header()["Content-Type"] = []string{"application/json"}
+	w.WriteHeader(status)
 }
 
 // bePatient gives the client its time from now on, however long it was kept waiting.

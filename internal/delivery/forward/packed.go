@@ -9,7 +9,7 @@ import (
 // file does not name is kept too, in the shared part. That only costs memory if it differs between sources.
 type packed struct {
 	shared unique.Handle[stateValues] // the fields that repeat between sources
-	own    string                     // as varints the queue, the target queue and ownNumbers; then ownStrings, each after its length
+	own    string                     // as varints the queue, the target queue, inFlight and ownNumbers; then ownStrings, each after its length
 }
 
 func (v *stateValues) ownNumbers() [22]*int64 {
@@ -27,12 +27,16 @@ func (v *stateValues) ownStrings() [3]*string {
 // sameTopic replaces a target topic that equals the source topic. It is not a valid name.
 const sameTopic = "="
 
-func pack(v stateValues) packed {
+func pack(v stateValues) packed { return packed{}.with(v) }
+
+// with returns v packed. It keeps the shared part of p if that still applies, which spares a look-up by hash.
+func (p packed) with(v stateValues) packed {
 	if v.Sent <= v.Acked { // no outcome is unknown
 		v.since = Stamp{}
 	}
 	own := binary.AppendVarint(make([]byte, 0, 256), int64(v.Source.Queue))
 	own = binary.AppendVarint(own, int64(v.Target.QueueID))
+	own, v.inFlight = binary.AppendVarint(own, int64(v.inFlight)), 0
 	for _, field := range v.ownNumbers() {
 		own, *field = binary.AppendVarint(own, *field), 0
 	}
@@ -44,13 +48,18 @@ func pack(v stateValues) packed {
 		v.Target.Topic = sameTopic
 	}
 	v.Source.Topic, v.Source.Queue, v.Target.QueueID = "", 0, 0
-	return packed{unique.Make(v), string(own)}
+	if p == (packed{}) || p.shared.Value() != v {
+		p.shared = unique.Make(v)
+	}
+	return packed{p.shared, string(own)}
 }
 
 func (p packed) unpack(topic string) stateValues {
 	v := p.shared.Value()
 	queue, rest := cutVarint(p.own)
 	targetQueue, rest := cutVarint(rest)
+	inFlight, rest := cutVarint(rest)
+	v.inFlight = int32(inFlight)
 	for _, field := range v.ownNumbers() {
 		*field, rest = cutVarint(rest)
 	}

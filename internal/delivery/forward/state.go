@@ -58,7 +58,7 @@ func (s *State) unlock() {
 	changed := s.stateValues != s.packed
 	table.mu.Lock()
 	if changed {
-		s.packed, s.record.current = s.stateValues, pack(s.stateValues)
+		s.packed, s.record.current = s.stateValues, s.record.current.with(s.stateValues)
 	}
 	table.mu.Unlock()
 	s.mu.Unlock()
