@@ -55,6 +55,10 @@ func runServiceOnce(ctx context.Context, o Options, ready func(*Node), hangups <
 	if o.Loader.File == "" {
 		n.grpcFallback = configs.DefaultGRPCListen
 	}
+	onlySidecar := slices.Equal(n.Config().Roles, []string{configs.RoleSidecar})
+	if onlySidecar {
+		resources.CoalesceTimers()
+	}
 	systemd := newNotifier(n.log)
 	stopExtending := systemd.extendStartTimeout()
 	err = n.openWithInheritedSockets()
@@ -86,7 +90,7 @@ func runServiceOnce(ctx context.Context, o Options, ready func(*Node), hangups <
 		})
 	}
 	// Other nodes depend on the prompt responses of a core or a replica, so those keep all processors.
-	if n.replication == nil && slices.Equal(n.Config().Roles, []string{configs.RoleSidecar}) {
+	if n.replication == nil && onlySidecar {
 		n.supervisor.add("processors", n.onceStarted(resources.AdaptProcessors))
 	}
 	// An idle process would keep the garbage of recovery and of its first saves for minutes.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -53,6 +54,23 @@ func AdaptProcessors(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// The kernel may delay a thread's timers by its timer slack, so that several expire together.
+const defaultTimerSlack, timerSlack = 50 * time.Microsecond, time.Millisecond
+
+// CoalesceTimers raises the timer slack of all threads, unless the user has chosen one or has set GOMAXPROCS.
+// From a message's first system call until the process is idle again, the runtime's monitor thread sleeps 20 µs
+// at a time. That polling is an eighth of what a lone message costs, and slack is the only way to slow it down.
+//
+// The call stops the world until every system call has returned, so it must precede all work on a disk.
+func CoalesceTimers() {
+	slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+	if err != nil || time.Duration(slack) != defaultTimerSlack || os.Getenv("GOMAXPROCS") != "" {
+		return
+	}
+	// A build with cgo does not support the call, and keeps the default.
+	_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0)
 }
 
 // majorFaults returns the number of page faults that have waited for a disk. They make a process busy too,

@@ -8,6 +8,9 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
@@ -43,4 +46,38 @@ func TestExplicitProcessorCountStays(t *testing.T) {
 		close(done)
 	}()
 	fixture.Receive(t, done, "return")
+}
+
+func TestTimerSlackOfRunningThreadsRises(t *testing.T) {
+	slack := func() time.Duration {
+		n, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0) // a failure gives -1
+		return time.Duration(n)
+	}
+	next := make(chan time.Duration)
+	go func() {
+		runtime.LockOSThread()
+		for range 3 {
+			next <- 0
+			next <- slack()
+		}
+	}()
+	otherThread := func() time.Duration { <-next; return <-next }
+	before := otherThread()
+
+	t.Setenv("GOMAXPROCS", "2")
+	CoalesceTimers()
+	if got := otherThread(); got != before {
+		t.Errorf("with GOMAXPROCS, the slack went from %v to %v", before, got)
+	}
+
+	want := before
+	_, _, withCgo := syscall.AllThreadsSyscall(unix.SYS_GETPID, 0, 0, 0)
+	if withCgo == 0 && before == defaultTimerSlack {
+		want = timerSlack
+	}
+	t.Setenv("GOMAXPROCS", "")
+	CoalesceTimers()
+	if got := otherThread(); got != want {
+		t.Errorf("the slack is %v, want %v", got, want)
+	}
 }

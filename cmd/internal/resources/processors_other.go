@@ -6,3 +6,6 @@ import "context"
 
 // AdaptProcessors does nothing on this system.
 func AdaptProcessors(context.Context) {}
+
+// CoalesceTimers does nothing on this system.
+func CoalesceTimers() {}

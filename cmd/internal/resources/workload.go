@@ -1,8 +1,8 @@
 // Package resources fits a process to the memory and the processors of its host. It reads the cgroup's limit, sizes the
 // roles' memory budgets, tunes the Go runtime, and serves the runtime's profiles.
 //
-// BeginStart, LimitMemory, AdaptProcessors and UnmapStartPages affect the whole process. Only a node that owns its
-// process may call them.
+// BeginStart, LimitMemory, AdaptProcessors, CoalesceTimers and UnmapStartPages affect the whole process. Only a node
+// that owns its process may call them.
 package resources
 
 // A Workload describes the roles of a process, as far as they decide its need for memory.
