@@ -14,7 +14,8 @@ import (
 // allowed, and estimates what it gains.
 
 const (
-	// The first sampleBytes of a segment or file stand for all of it. The active segment needs minSampleBytes.
+	// The first sampleBytes of a segment or file stand for all of it. Until the active segment has that many, one sample of
+	// at least minSampleBytes does.
 	minSampleBytes, sampleBytes = 16 << 10, 128 << 10
 	// recentSegments stand for the messages to come.
 	recentSegments = 8
@@ -76,7 +77,7 @@ func (s *sampler) at(from int64) held.File {
 	}
 	wanted := min(sampleBytes, s.log.SegmentBytes())
 	available, sampled := min(s.log.Committed()-from, wanted), max(s.samples[from].To-from, 0)
-	if sampled >= wanted || available < min(max(2*sampled, minSampleBytes), wanted) {
+	if sampled >= wanted || available < wanted && (sampled > 0 || available < minSampleBytes) {
 		return s.samples[from]
 	}
 	sample, err := held.Measure(from, from+available, true, func(add func(*message.View) bool) error {
