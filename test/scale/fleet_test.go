@@ -5,10 +5,13 @@ package scale
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -23,37 +26,44 @@ import (
 
 const fleetTopic = "telemetry"
 
-// TestFleetDrainsAtOnce lets FLEET_EDGES edges connect at the same moment, each with FLEET_BACKLOG messages.
-// The defaults are small; make bench-fleet runs it with 5,000 edges.
-func TestFleetDrainsAtOnce(t *testing.T) {
+// TestFleet lets FLEET_EDGES edges join a core and drain FLEET_BACKLOG messages each, all at once. They then get a
+// roll-out, and drain as many again across a restart of the core. The defaults are small; make bench-fleet has others.
+func TestFleet(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs the binary")
 	}
-	size, backlog := fleetSetting(t, "FLEET_EDGES", 40), fleetSetting(t, "FLEET_BACKLOG", 300)/edgeQueues
-	namesrv, addr := harness.FreeAddr(t), harness.FreeAddr(t)
-	names, broker := startFleetCore(t, namesrv, addr, "{}")
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
+	size, backlog := fleetSetting(t, "FLEET_EDGES", 20), fleetSetting(t, "FLEET_BACKLOG", 300)/edgeQueues
+	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
-	operator := createFleetTopic(ctx, t, &running, namesrv, addr, nil)
+	core := startFleetCore(t)
+	operator := core.createTopic(ctx, &running)
+	token := core.command("edge", "token", "--uses", strconv.Itoa(size))
+	workers := startFleetWorkers(t, size, token)
 
-	edges := make([]*simulatedEdge, size)
-	for i := range edges {
-		edges[i] = newSimulatedEdge(t, i, nil, namesrv, backlog)
-		running.Go(func() { _ = edges[i].sender.Run(ctx) }) // a failure shows as unsent messages
-	}
-	peak, files := drainFleet(ctx, t, edges, broker.PID())
-	noteFleet(t, edges, peak, files)
-	note(t, "name server's anonymous memory at the end", "", "%d MB with %d open files", anonymous(t, names.PID())/1e6, openFiles(t, names.PID()))
-	if limit := int64(256e6); peak > limit && !harness.Race {
-		t.Errorf("the broker took %d bytes, more than %d", peak, limit)
-	}
-	checkStoredOnce(ctx, t, operator, size, backlog)
+	core.measure(fmt.Sprintf("%d edges join", size), func() { workers.run(fleetStep{Join: true}) })
+	var results []edgeResult
+	core.measure("all connect and drain", func() { results = workers.run(fleetStep{Backlog: backlog}) })
+	noteDrain(t, results)
+	core.measure("roll-out", func() { core.rollOut(size) })
+	checkWaves(t, workers.run(fleetStep{}))
+
+	var draining sync.WaitGroup
+	stopped := time.Now()
+	core.Stop()
+	draining.Go(func() { results = workers.run(fleetStep{Backlog: 2 * backlog}) })
+	core.start()
+	core.measure("all return after a restart, and drain", draining.Wait)
+	note(t, "from the stop until all have drained and reported", "3m", "%s", short(time.Since(stopped)))
+	noteDrain(t, results)
+
+	checkStoredOnce(ctx, t, operator, size, 2*backlog)
 	listed, err := fleet.Caller(func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
-		return operator.Call(ctx, addr, req)
+		return operator.Call(ctx, core.broker, req)
 	}).List(ctx)
-	if listed = slices.DeleteFunc(listed, func(e fleet.Edge) bool { return e.Figures == nil }); err != nil || len(listed) != size {
+	listed = slices.DeleteFunc(listed, func(e fleet.Edge) bool { return e.Figures == nil })
+	if err != nil || len(listed) != size {
 		t.Errorf("%d of %d edges are listed with a report: %v", len(listed), size, err)
 	}
 }
@@ -66,90 +76,119 @@ func fleetSetting(t *testing.T, name string, fallback int) int {
 	return n
 }
 
-// startFleetCore starts a name server and a broker with default settings, each in a process of its own.
-// access is the broker's section of that name. The broker serves profiles on FLEET_PPROF, if that is set.
-func startFleetCore(t *testing.T, namesrv, addr, access string) (names, broker *harness.Child) {
-	names = harness.Launch(t, "namesrv", harness.WriteConfig(t, "namesrv", "{roles: [namesrv], data: %q, namesrv: {listen: %q}}", t.TempDir(), namesrv))
-	names.Ready(func(ctx context.Context) error {
-		_, err := harness.Ask(ctx, namesrv, protocol.GetBrokerClusterInfo, nil)
-		return err
-	})
-	config := harness.WriteConfig(t, "broker", "{roles: [broker], data: %q, broker: {listen: %q, namesrv: [%q]}, access: %s}", t.TempDir(), addr, namesrv, access)
-	broker = harness.Spawn(t, "broker", exec.Command(harness.Binary(), "run", "-c", config, "--pprof="+os.Getenv("FLEET_PPROF")))
-	broker.Ready(func(ctx context.Context) error {
-		_, err := harness.Ask(ctx, addr, protocol.GetBrokerRuntimeInfo, nil)
-		return err // a rejection of the unsigned request also shows that the broker runs
-	})
-	return names, broker
+// A fleetCore is one process with the configuration of 'sluice init', on free ports. It serves profiles on FLEET_PPROF,
+// if that is set.
+type fleetCore struct {
+	*harness.Child
+	t                    *testing.T
+	dir, namesrv, broker string
 }
 
-func createFleetTopic(ctx context.Context, t *testing.T, running *sync.WaitGroup, namesrv, addr string, signer *signature.Signer) *client.Client {
-	c, err := client.New(client.Options{NameServers: []string{namesrv}, CallTimeout: harness.Patience, Signer: signer})
-	if err != nil {
-		t.Fatal(err)
-	}
-	running.Go(func() { _ = c.Run(ctx) }) // a failure shows in its calls
-	err = admin.CreateTopic(ctx, c, addr, protocol.TopicConfig{
-		TopicName: fleetTopic, ReadQueueNums: edgeQueues, WriteQueueNums: edgeQueues, Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
-	})
+func startFleetCore(t *testing.T) *fleetCore {
+	c := &fleetCore{t: t, dir: t.TempDir(), namesrv: harness.FreeAddr(t), broker: harness.FreeAddr(t)}
+	c.command("init", "--address", harness.FreeAddr(t))
+	config := filepath.Join(c.dir, "core.yaml")
+	text, err := os.ReadFile(config)
 	if err == nil {
-		err = harness.Eventually(func(ctx context.Context) error { _, err := c.RefreshRoute(ctx, fleetTopic); return err })
+		err = os.WriteFile(config, fmt.Appendf(text, "namesrv: {listen: %q}\nbroker: {listen: %q, namesrv: [%[1]q]}\n", c.namesrv, c.broker), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.start()
 	return c
 }
 
-// drainFleet starts all edges at once, and returns the broker's peak anonymous memory and its open files at the end.
-func drainFleet(ctx context.Context, t *testing.T, edges []*simulatedEdge, pid int) (memory int64, files int) {
-	var draining sync.WaitGroup
-	began, done := time.Now(), make(chan struct{})
-	go func() {
-		for _, e := range edges {
-			draining.Go(func() { e.drain(ctx, began) })
-			draining.Go(func() { e.report(ctx) })
-		}
-		draining.Wait()
-		close(done)
-	}()
-	return peakUntil(t, pid, done), openFiles(t, pid)
+func (c *fleetCore) cmd(args ...string) *exec.Cmd {
+	return exec.Command(cmp.Or(os.Getenv("FLEET_BINARY"), harness.Binary()), append(args, "-c", filepath.Join(c.dir, "core.yaml"))...)
 }
 
-// peakUntil returns the highest anonymous memory that a process has until done is closed.
-func peakUntil(t *testing.T, pid int, done <-chan struct{}) (memory int64) {
-	for tick := time.Tick(20 * time.Millisecond); ; {
-		memory = max(memory, anonymous(t, pid))
+// command runs a command with the core's configuration, and returns its standard output.
+func (c *fleetCore) command(args ...string) string {
+	cmd, stderr := c.cmd(args...), new(strings.Builder)
+	cmd.Stderr = stderr
+	out, err := cmd.Output()
+	if err != nil {
+		c.t.Errorf("sluice %q: %v\n%s%s", args, err, out, stderr)
+	}
+	return string(out)
+}
+
+func (c *fleetCore) start() {
+	c.Child = harness.Spawn(c.t, "core", c.cmd("run", "--pprof="+os.Getenv("FLEET_PPROF")))
+	c.Ready(func(ctx context.Context) error {
+		_, err := harness.Ask(ctx, c.broker, protocol.GetBrokerRuntimeInfo, nil)
+		return err // a rejection of the unsigned request also shows that the broker runs
+	})
+}
+
+func (c *fleetCore) createTopic(ctx context.Context, running *sync.WaitGroup) *client.Client {
+	secret, err := os.ReadFile(filepath.Join(c.dir, "admin.secret"))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	signer := signature.NewSigner(signature.Credentials{AccessKey: "admin", SecretKey: strings.TrimSpace(string(secret))})
+	operator, err := client.New(client.Options{NameServers: []string{c.namesrv}, CallTimeout: harness.Patience, Signer: signer})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	running.Go(func() { _ = operator.Run(ctx) }) // a failure shows in its calls
+	err = admin.CreateTopic(ctx, operator, c.broker, protocol.TopicConfig{
+		TopicName: fleetTopic, ReadQueueNums: edgeQueues, WriteQueueNums: edgeQueues, Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag,
+	})
+	if err == nil {
+		err = harness.Eventually(func(ctx context.Context) error { _, err := operator.RefreshRoute(ctx, fleetTopic); return err })
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return operator
+}
+
+// measure notes the duration of a step, and what the core needs for it.
+func (c *fleetCore) measure(what string, step func()) {
+	began, cpu, done := time.Now(), processorTime(c.t, c.PID()), make(chan struct{})
+	go func() {
+		defer close(done)
+		step()
+	}()
+	var peak int64
+	for tick, ended := time.Tick(20*time.Millisecond), false; !ended; peak = max(peak, anonymous(c.t, c.PID())) {
 		select {
 		case <-tick:
 		case <-done:
-			return max(memory, anonymous(t, pid))
+			ended = true
 		}
+	}
+	note(c.t, what, "", "%s; core: %s of CPU time, a peak of %s anonymous memory, then %d open files",
+		short(time.Since(began)), short(processorTime(c.t, c.PID())-cpu), mega(peak), openFiles(c.t, c.PID()))
+	if peak > 2e9 && !harness.Race {
+		c.t.Errorf("the core took %s, more than 2 GB", mega(peak))
+	}
+	if c.t.Failed() {
+		c.t.FailNow()
 	}
 }
 
-func noteFleet(t *testing.T, edges []*simulatedEdge, peak int64, files int) {
-	across := func(of func(*simulatedEdge) time.Duration) []time.Duration {
-		times := make([]time.Duration, len(edges))
-		for i, e := range edges {
-			times[i] = of(e)
-		}
-		return times
-	}
-	finished, failures := across(func(e *simulatedEdge) time.Duration { return e.lastAck }), 0
-	var lastFailure error
+// processorTime returns the user and system time of a process.
+func processorTime(t *testing.T, pid int) time.Duration {
+	_, stat, _ := strings.Cut(read(t, pid, "stat"), ") ")
+	user, _ := strconv.Atoi(strings.Fields(stat)[11])
+	system, _ := strconv.Atoi(strings.Fields(stat)[12])
+	return time.Duration(user+system) * 10 * time.Millisecond
+}
+
+func noteDrain(t *testing.T, edges []edgeResult) {
+	var first, last []time.Duration
+	failures, lastFailure := 0, ""
 	for _, e := range edges {
-		failures, lastFailure = failures+e.failures, cmp.Or(e.lastFailure, lastFailure)
+		first, last = append(first, e.FirstAck), append(last, e.LastAck)
+		failures, lastFailure = failures+e.Failures, cmp.Or(e.LastFailure, lastFailure)
 	}
-	messages := len(edges) * edges[0].backlog * edgeQueues
-	note(t, "fleet", "", "%d edges, %d messages, %.0f a second", len(edges), messages, float64(messages)/slices.Max(finished).Seconds())
-	note(t, "broker's peak anonymous memory", "256 MB", "%d MB with %d open files", peak/1e6, files)
-	note(t, "first acknowledgement, median (range)", "", "%s", spread(across(func(e *simulatedEdge) time.Duration { return e.firstAck })))
-	note(t, "longest gap between acknowledgements", "", "%s", spread(across(func(e *simulatedEdge) time.Duration { return e.longestGap })))
-	note(t, "backlog drained", "", "%s", spread(finished))
-	note(t, "failed attempts", "0", "%d", failures)
-	if lastFailure != nil {
-		t.Logf("one of them: %v", lastFailure)
+	note(t, "first acknowledgement; last, median (range)", "", "%s; %s", spread(first), spread(last))
+	note(t, "failed attempts", "", "%d", failures)
+	if lastFailure != "" {
+		t.Logf("one of them: %s", lastFailure)
 	}
 }
 

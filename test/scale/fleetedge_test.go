@@ -3,6 +3,7 @@
 package scale
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -10,10 +11,15 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
-	"testing"
+	"net"
+	"sync"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/testing/memfs"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
@@ -30,28 +36,64 @@ const (
 	readingTemplate = `{"site":"plant","line":"press","sensor":"temperature","unit":"celsius","quality":"good","firmware":"4.2.1","samples":"`
 )
 
-// A simulatedEdge is a sidecar's real sender, with its connections, heartbeats, timeouts and compression. Its
-// messages are computed instead of read from a spool.
+// A simulatedEdge is a sidecar's real sender and identity, with their tunnels, TLS, heartbeats, timeouts and
+// compression. Its messages are computed instead of read from a spool.
 type simulatedEdge struct {
-	number, backlog int // messages in each queue
-	sender          *upstream.RocketMQ
+	number  int
+	token   *enroll.Token
+	member  *enroll.Member
+	sender  *upstream.RocketMQ
+	agent   simulatedAgent
+	drained int // messages of each queue
+	result  edgeResult
 
-	firstAck, lastAck, longestGap time.Duration
-	failures                      int
-	lastFailure                   error
+	reporting sync.Mutex
+	figures   fleet.Figures
+}
+
+// An edgeResult is what an edge has seen in a step. Durations count from the step's beginning.
+type edgeResult struct {
+	FirstAck, LastAck      time.Duration
+	Failures               int
+	LastFailure            string
+	TrialBegan, TrialEnded time.Time
 }
 
 func edgeID(number int) string { return fmt.Sprintf("plant-%05d", number) }
 
-// newSimulatedEdge returns an edge that dials on a network. nil is the operating system's.
-func newSimulatedEdge(t *testing.T, number int, network sockets.Network, namesrv string, backlog int) *simulatedEdge {
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Network: network, Timeout: edgeTimeout})
+func newSimulatedEdge(number int, token *enroll.Token) (*simulatedEdge, error) {
+	member, err := enroll.OpenMember(enroll.MemberOptions{Dir: "/identity", FS: memfs.New().Mount(func(memfs.Op) error { return nil }), Token: token, Edge: edgeID(number)})
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
-	e := &simulatedEdge{number: number, backlog: backlog, sender: sender}
-	sender.UseLedger(upstream.NewLedger(upstream.LedgerOptions{Edge: edgeID(number), Epoch: upstream.NewEpoch(), Upstream: "core", Keeper: e}))
-	return e
+	e := &simulatedEdge{number: number, token: token, member: member, figures: fleet.Figures{Version: "1.0.0", Forwarding: "online"}}
+	network := link.New(link.Options{Network: e.site(), Tunnel: func(below sockets.Network) sockets.Network { return e.tunnels(below) }})
+	e.sender, err = upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: token.Addresses, Network: network, Timeout: edgeTimeout})
+	if err != nil {
+		return nil, err
+	}
+	e.sender.UseLedger(upstream.NewLedger(upstream.LedgerOptions{Edge: edgeID(number), Epoch: upstream.NewEpoch(), Upstream: "core", Keeper: e}))
+	upstream.Adapt(e.sender).Features().UseAgent(&e.agent)
+	return e, nil
+}
+
+func (e *simulatedEdge) tunnels(below sockets.Network) *gateway.Network {
+	urls, _ := gateway.ParseURLs(gateway.EnrolledURLs(e.token.Addresses)) // the core has written them
+	return gateway.NewEnrolledNetwork(below, urls, e.member, e.token)
+}
+
+// site returns a network that dials from the edge's own loopback address.
+func (e *simulatedEdge) site() sockets.Network {
+	return siteNetwork{from: net.Dialer{KeepAlive: -1, LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 1, byte(e.number>>8), byte(e.number))}}}
+}
+
+type siteNetwork struct {
+	sockets.Network // nil, because an edge does not listen
+	from            net.Dialer
+}
+
+func (n siteNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return n.from.DialContext(ctx, "tcp", address)
 }
 
 // message returns a message of 200 bytes, a third of them random. Its body begins with its source and offset.
@@ -81,37 +123,48 @@ func (e *simulatedEdge) Fingerprint(s upstream.Source, offset int64) (int64, err
 func (*simulatedEdge) KeepNote(upstream.Note)      {}
 func (*simulatedEdge) KeepRanges([]upstream.Range) {}
 
-// report sends one edge report, which opens the sender's second connection to the broker.
-func (e *simulatedEdge) report(ctx context.Context) {
-	figures := fleet.Figures{Version: "1.0.0", Forwarding: "online", Backlog: int64(e.backlog * edgeQueues)}
-	for e.sender.SendReport(ctx, figures, fleet.Link{}, []string{fleetTopic}) == 0 && ctx.Err() == nil {
-		time.Sleep(time.Second)
-	}
+// report sends a report unless the core has a current one, and returns whether it has sent one.
+func (e *simulatedEdge) report(ctx context.Context) bool {
+	e.reporting.Lock()
+	defer e.reporting.Unlock()
+	return e.sender.SendReport(ctx, e.figures, fleet.Link{}, []string{fleetTopic}) > 0
 }
 
-// drain forwards the backlog, with a sidecar's back-off after failures.
-func (e *simulatedEdge) drain(ctx context.Context, began time.Time) {
+// drain forwards each queue up to an offset and then reports, with a sidecar's back-off after failures.
+func (e *simulatedEdge) drain(ctx context.Context, end int, began time.Time) {
+	failures := 0
+	backOff := func() {
+		time.Sleep(upstream.Backoff{Min: time.Second, Max: 15 * time.Second}.Delay(failures))
+		failures++
+	}
 	for queue := range edgeQueues {
-		for next, failures := 0, 0; next < e.backlog && ctx.Err() == nil; {
-			accepted, err := e.forward(ctx, queue, next, began)
+		for next := e.drained; next < end; {
+			accepted, err := e.forward(ctx, queue, next, end, began)
 			if next += accepted; accepted > 0 {
 				failures = 0
 			}
 			if err != nil && !errors.Is(err, upstream.ErrRestart) {
-				time.Sleep(upstream.Backoff{Min: time.Second, Max: 15 * time.Second}.Delay(failures))
-				failures, e.failures, e.lastFailure = failures+1, e.failures+1, err
+				e.result.Failures, e.result.LastFailure = e.result.Failures+1, err.Error()
+				backOff()
 			}
 		}
+	}
+	e.drained = end
+	e.reporting.Lock()
+	e.figures.Backlog++ // so that each call sends a report
+	e.reporting.Unlock()
+	for !e.report(ctx) {
+		backOff()
 	}
 }
 
 // forward pipelines the batches of a queue from an offset, up to the first failure.
-func (e *simulatedEdge) forward(ctx context.Context, queue, from int, began time.Time) (accepted int, err error) {
+func (e *simulatedEdge) forward(ctx context.Context, queue, from, end int, began time.Time) (accepted int, err error) {
 	var inFlight []upstream.Pending
-	for len(inFlight) > 0 || err == nil && from < e.backlog {
-		for ; err == nil && from < e.backlog && len(inFlight) < edgeBatches; from += edgeBatchMessages {
+	for len(inFlight) > 0 || err == nil && from < end {
+		for ; err == nil && from < end && len(inFlight) < edgeBatches; from += edgeBatchMessages {
 			b := upstream.Batch{Source: upstream.Source{Topic: fleetTopic, Queue: queue}, Compression: upstream.Auto, Continues: len(inFlight) > 0}
-			for offset := from; offset < min(from+edgeBatchMessages, e.backlog); offset++ {
+			for offset := from; offset < min(from+edgeBatchMessages, end); offset++ {
 				b.Messages = append(b.Messages, e.message(queue, offset))
 			}
 			inFlight = append(inFlight, e.sender.Start(ctx, b))
@@ -121,15 +174,9 @@ func (e *simulatedEdge) forward(ctx context.Context, queue, from int, began time
 			accepted, err = accepted+r.Accepted, r.Err
 		}
 		if r.Accepted > 0 {
-			e.acknowledged(time.Since(began))
+			e.result.LastAck = time.Since(began)
+			e.result.FirstAck = cmp.Or(e.result.FirstAck, e.result.LastAck)
 		}
 	}
 	return accepted, err
-}
-
-func (e *simulatedEdge) acknowledged(now time.Duration) {
-	if e.firstAck == 0 {
-		e.firstAck, e.lastAck = now, now
-	}
-	e.longestGap, e.lastAck = max(e.longestGap, now-e.lastAck), now
 }

@@ -4,6 +4,7 @@ package scale
 
 import (
 	"fmt"
+	"log"
 	"os"
 	"strings"
 	"sync"
@@ -14,6 +15,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == workerCommand {
+		log.Fatal(serveFleetWorker())
+	}
 	code := harness.Main(m)
 	if testing.Verbose() {
 		results.print()
