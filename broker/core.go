@@ -40,8 +40,9 @@ const (
 	slaveOffsetsFile = "slaveOffsets.json"
 )
 
-// maxBrokerConns allows for 8,000 edges: each has one connection for messages, and one for heartbeats and reports.
-const maxBrokerConns = 2 * remoting.DefaultMaxConns
+// minBrokerConns is the limit on connections unless the memory allows more. An edge has one connection for messages,
+// and one for heartbeats and reports.
+const minBrokerConns = 2 * remoting.DefaultMaxConns
 
 func (o *Options) tablePath(file string) string { return filepath.Join(o.Dir, "config", file) }
 
@@ -188,7 +189,7 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 			onDenied()
 		}
 	}
-	vip, maxConns := vipChannel(o), maxBrokerConns
+	vip, maxConns := vipChannel(o), max(minBrokerConns, o.Budget.Conns())
 	if o.ForwardDelayed { // a sidecar
 		maxConns = remoting.DefaultMaxConns
 	}
@@ -224,6 +225,14 @@ func (c *core) Pipe(ctx context.Context, client netip.AddrPort) (net.Conn, error
 		return nil, remoting.ErrClosed
 	}
 	return c.server.Pipe(ctx, client)
+}
+
+// Adopt is remoting.Server.Adopt. It fails if the engine has no listener.
+func (c *core) Adopt(ctx context.Context, conn net.Conn, loggedIn bool) error {
+	if c.server == nil {
+		return remoting.ErrClosed
+	}
+	return c.server.Adopt(ctx, conn, loggedIn)
 }
 
 // closeServer releases the port of a server that will not be run.

@@ -5,12 +5,14 @@
 package namesrv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
 	"log/slog"
 	"maps"
+	"net"
 	"net/netip"
 	"time"
 
@@ -111,6 +113,7 @@ func New(o Options) (*NameServer, error) {
 	}
 	so := o.Server
 	so.Listen, so.OnClose, so.Logger = o.Listen, n.connClosed, o.Logger
+	so.MaxConns = cmp.Or(so.MaxConns, max(remoting.DefaultMaxConns, so.Budget.Conns()))
 	table := h.table()
 	if o.Access != nil {
 		so.Guard = o.Access.Guard
@@ -145,6 +148,11 @@ func (n *NameServer) SystemTopicCount() (count int) {
 
 // Addr is the address that the name server listens on.
 func (n *NameServer) Addr() netip.AddrPort { return n.server.Addr() }
+
+// Adopt is remoting.Server.Adopt.
+func (n *NameServer) Adopt(ctx context.Context, conn net.Conn, loggedIn bool) error {
+	return n.server.Adopt(ctx, conn, loggedIn)
+}
 
 // Run serves until ctx ends or the listener breaks. When it returns, all its
 // goroutines have ended. It may be called once.

@@ -39,6 +39,7 @@ type Conn struct {
 	guard  Guard // of requests, called by the reader; nil: everything is served
 	second Guard // of what guard has admitted; may be nil
 	login  *prelogin.Entry
+	resume func() // continues a suspended reader; nil unless raw is a resumer
 
 	onRejected func(*protocol.Command, protocol.ResponseCode) // may be nil
 	calls      callTable

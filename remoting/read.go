@@ -25,15 +25,33 @@ const (
 	burstTurn = 250 * time.Millisecond
 )
 
+// A resumer is a connection that can wait for bytes without a goroutine.
+type resumer interface {
+	// ResumeWhenReadable returns false if a Read would not wait. Otherwise it has resume run on a new goroutine once that is so.
+	ResumeWhenReadable(resume func()) bool
+}
+
+// errSuspended means that Conn.resume has taken over as the reader. The goroutine that gets it must leave the connection alone.
+var errSuspended = errors.New("the reader is suspended")
+
 // run reads the connection to its end and leaves nothing behind: when it returns,
 // all goroutines of the connection have ended and OnClose has been called.
-func (c *Conn) run(upgrade func() error) {
+// It returns false instead if the reader is suspended, which needs Conn.resume.
+func (c *Conn) run(upgrade func() error) (ended bool) {
 	err := c.armRead()
 	if err == nil && upgrade != nil {
 		err = upgrade()
 	}
+	return c.runAfter(err)
+}
+
+// runAfter is the rest of run, after a step with the result err.
+func (c *Conn) runAfter(err error) (ended bool) {
 	if err == nil {
 		err = c.readLoop()
+	}
+	if errors.Is(err, errSuspended) {
+		return false
 	}
 	c.w.awaitDeferred() // a peer that has stopped sending may still wait for its responses
 	if errors.Is(err, errStopping) {
@@ -54,6 +72,7 @@ func (c *Conn) run(upgrade func() error) {
 	if c.ep.onClose != nil {
 		c.ep.onClose(c)
 	}
+	return true
 }
 
 // linger says goodbye and waits for the peer to do so.
@@ -164,6 +183,9 @@ func (c *Conn) fill() error {
 		}
 	}
 	for {
+		if c.resume != nil && c.in.w == 0 && len(c.in.buf) < readStart && c.raw.(resumer).ResumeWhenReadable(c.resume) {
+			return errSuspended // only a parked buffer is so small
+		}
 		n, err := c.stream.Read(c.in.buf[c.in.w:])
 		if n > 0 {
 			c.in.received(n)
@@ -192,6 +214,9 @@ func (c *Conn) rest() error {
 	}
 	if c.watched && now-c.lastRead >= shrinkAfter {
 		c.in.shrink()
+		if c.ep.crowded.Load() {
+			c.in.park()
+		}
 		c.w.Buf = nil
 		c.w.spare.Release()
 		c.cmd = protocol.Command{} // it points into the old buffer

@@ -75,12 +75,13 @@ type Server struct {
 	o         ServerOptions
 	ep        *endpoint
 	listeners []net.Listener
-	adopted   chan net.Conn
+	adopted   chan adoption
 	leaving   chan struct{} // closed when no more connections are taken
 
-	mu    sync.Mutex
-	conns map[*Conn]struct{}
-	live  gate // connections
+	mu      sync.Mutex
+	conns   map[*Conn]struct{}
+	live    gate           // connections
+	readers sync.WaitGroup // of connections, also suspended ones
 }
 
 // NewServer binds the port, so that Addr is known and a port in use is noticed;
@@ -116,7 +117,7 @@ func NewServer(o ServerOptions, t Table) (*Server, error) {
 		}
 		listeners = append([]net.Listener{l}, listeners...)
 	}
-	return &Server{o: o, ep: ep, listeners: listeners, adopted: make(chan net.Conn), leaving: make(chan struct{}), conns: make(map[*Conn]struct{})}, nil
+	return &Server{o: o, ep: ep, listeners: listeners, adopted: make(chan adoption), leaving: make(chan struct{}), conns: make(map[*Conn]struct{})}, nil
 }
 
 // Addr returns the address that the server listens on: that of Listen, else of the first listener.
@@ -139,7 +140,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer stopServing()
 	s.ep.ctx = serving
 	g.Go(func() error {
-		s.adopt(ctx, g)
+		s.adopt(ctx)
 		s.leave()
 		s.ep.stopping.Store(true)
 		stopServing()
@@ -147,14 +148,15 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	})
 	for _, l := range s.listeners {
-		g.Go(func() error { return s.accept(ctx, g, l) })
+		g.Go(func() error { return s.accept(ctx, l) })
 	}
+	defer s.readers.Wait()
 	return g.Wait()
 }
 
-// accept starts a goroutine per connection in g. Errors such as a full table of
+// accept starts a goroutine per connection. Errors such as a full table of
 // file descriptors pass; it waits a little longer each time.
-func (s *Server) accept(ctx context.Context, g *errgroup.Group, l net.Listener) error {
+func (s *Server) accept(ctx context.Context, l net.Listener) error {
 	backoff := wake.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
 	for {
 		nc, err := l.Accept()
@@ -165,7 +167,7 @@ func (s *Server) accept(ctx context.Context, g *errgroup.Group, l net.Listener) 
 			if tcp, ok := nc.(*net.TCPConn); ok {
 				_ = tcp.SetKeepAlive(false) // fails if the peer has gone, which the first read reports
 			}
-			s.start(g, nc)
+			s.start(nc, false)
 			continue
 		case ctx.Err() != nil:
 			return nil
@@ -180,23 +182,44 @@ func (s *Server) accept(ctx context.Context, g *errgroup.Group, l net.Listener) 
 	}
 }
 
-// start serves a connection in g, unless there are too many.
-func (s *Server) start(g *errgroup.Group, nc net.Conn) {
-	if c := s.admit(nc); c != nil {
-		g.Go(func() error {
-			defer s.remove(c)
-			c.run(func() error { return s.upgrade(c) })
-			return nil
-		})
+// start serves a connection, unless there are too many.
+func (s *Server) start(nc net.Conn, loggedIn bool) {
+	c := s.admit(nc, loggedIn)
+	if c == nil {
+		return
 	}
+	s.readers.Add(1)
+	if _, resumes := nc.(resumer); resumes {
+		c.resume = func() {
+			if c.runAfter(c.fill()) {
+				s.remove(c)
+			}
+		}
+	}
+	go func() {
+		if c.run(func() error { return s.upgrade(c) }) {
+			s.remove(c)
+		}
+	}()
 }
 
 // admit makes a connection of nc, or closes it and returns nil.
-func (s *Server) admit(nc net.Conn) *Conn {
-	login := s.ep.budget.Logins().Enter(nc)
+func (s *Server) admit(nc net.Conn, loggedIn bool) *Conn {
+	var login *prelogin.Entry
+	if !loggedIn {
+		login = s.ep.budget.Logins().Enter(nc)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	full := len(s.conns) >= s.o.MaxConns || !fdlimit.AdmitsClient(nc)
+	full := true
+	switch {
+	case len(s.conns) >= s.o.MaxConns:
+		s.ep.budget.Refuse(s.o.MaxConns)
+	case !fdlimit.AdmitsClient(nc):
+		s.ep.budget.Refuse(0)
+	default:
+		full = false
+	}
 	if full || !s.live.enter() {
 		if full {
 			s.ep.warn.Warn("connection refused: as many as allowed are open",
@@ -227,6 +250,7 @@ func (s *Server) remove(c *Conn) {
 	s.ep.crowded.Store(len(s.conns) > crowd)
 	s.mu.Unlock()
 	s.live.leave()
+	s.readers.Done()
 }
 
 // upgrade waits for the first bytes and puts TLS on the connection if they ask

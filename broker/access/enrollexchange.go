@@ -3,7 +3,6 @@ package access
 import (
 	"context"
 	"encoding/json"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -92,10 +91,16 @@ func (t sharedTable) mergeInMemory(rows edgeChanges) {
 	t.merging.Lock()
 	defer t.merging.Unlock()
 	table := t.edges.Load()
-	if change := mergeChanges(table.View(), rows); len(change) > 0 || !table.readOnly {
-		all := maps.Collect(table.View().All())
-		maps.Copy(all, change)
-		t.useEdges(readOnlyEdges(all))
+	change := mergeChanges(table.View(), rows)
+	switch {
+	case !table.readOnly:
+		t.useEdges(&edgeTable{table.With(change), true})
+	case len(change) > 0:
+		t.edges.Store(&edgeTable{table.With(change), true})
+		t.digest.notify()
+		for edge := range change {
+			t.disconnect(edge)
+		}
 	}
 }
 

@@ -59,3 +59,11 @@ func NewCopy[R, T any]() *Table[R, T] {
 func (t *Table[R, T]) Replace(version protocol.DataVersion, rows map[string]*R) {
 	t.rows.replace(version, t.untypedRows(rows))
 }
+
+// With returns a read-only Table that has the saved rows of t with some changes. It shares the others.
+func (t *Table[R, T]) With(changes map[string]*R) *Table[R, T] {
+	rows, saved := new(rowTable), t.rows.saved.Load()
+	rows.init(saved.version, nil)
+	rows.saved.Store(saved.with(t.untypedRows(changes), saved.version))
+	return &Table[R, T]{rows, t.untypedRows, t.untypedEdit}
+}

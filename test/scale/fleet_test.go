@@ -100,7 +100,7 @@ func startFleetCore(t *testing.T) *fleetCore {
 }
 
 func (c *fleetCore) cmd(args ...string) *exec.Cmd {
-	return exec.Command(cmp.Or(os.Getenv("FLEET_BINARY"), harness.Binary()), append(args, "-c", filepath.Join(c.dir, "core.yaml"))...)
+	return exec.Command(harness.Binary(), append(args, "-c", filepath.Join(c.dir, "core.yaml"))...)
 }
 
 // command runs a command with the core's configuration, and returns its standard output.

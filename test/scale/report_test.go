@@ -18,7 +18,12 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == workerCommand {
 		log.Fatal(serveFleetWorker())
 	}
-	code := harness.Main(m)
+	run := harness.Main
+	if binary := os.Getenv("SCALE_BINARY"); binary != "" { // such as an earlier release
+		harness.UseBinary(binary)
+		run = (*testing.M).Run
+	}
+	code := run(m)
 	if testing.Verbose() {
 		results.print()
 	}

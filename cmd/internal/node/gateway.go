@@ -26,7 +26,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 		return err
 	}
 	o := gateway.Options{
-		Listen: c.Gateway.Listen, TLS: tlsConfig, NameServers: c.Broker.Namesrv, Cluster: c.Broker.Cluster, Logins: n.budget.Core.Logins(),
+		Listen: c.Gateway.Listen, TLS: tlsConfig, NameServers: c.Broker.Namesrv, Cluster: c.Broker.Cluster, Budget: n.budget.Core, Local: n.localServer,
 		Signer: n.auth.signer, Network: n.clusterNetwork(c, n.trackedNetwork()), Logger: n.log.With("listener", Gateway),
 	}
 	if c.Has(configs.RoleNamesrv) { // it fails only together with the gateway
@@ -53,6 +53,18 @@ func (n *Node) openGateway(c *configs.Config) error {
 	n.supervisor.addDependency(string(Gateway), server.Run)
 	n.monitor.Sources.Gateway = server.Stats
 	n.addListener(Gateway, server.Addr().String())
+	return nil
+}
+
+// localServer implements gateway.Options.Local.
+func (n *Node) localServer(address string) gateway.LocalServer {
+	if n.namesrv != nil && address == n.Addr(Namesrv) {
+		return n.namesrv
+	}
+	engine := n.broker.Load().Engine
+	if engine != nil && engine.Advertised() == address {
+		return engine
+	}
 	return nil
 }
 

@@ -34,6 +34,7 @@ func (n *Node) openNamesrv(c *configs.Config) error {
 	if err != nil {
 		return err
 	}
+	n.namesrv = server
 	n.supervisor.addDependency(configs.RoleNamesrv, server.Run)
 	n.monitor.Health.Add(health.Process, server)
 	n.monitor.Sources.Namesrv = func() (s monitor.Namesrv) {

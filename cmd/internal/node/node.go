@@ -30,6 +30,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/internal/text/redact"
+	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
@@ -75,6 +76,7 @@ type Node struct {
 	clock    *clock.Clock
 
 	budget      resources.Budgets
+	namesrv     *namesrv.NameServer // nil without that role
 	auth        *auth
 	certs       *certs.Cache
 	authority   *certs.AuthorityFile    // nil unless the gateway has one
@@ -157,6 +159,9 @@ func load(o Options) (*Node, error) {
 func (n *Node) open(inputs *sockets.Set) error {
 	c := n.Config()
 	n.budget.LimitLogins(func() bool { return n.auth.control.Authenticates() }) // Config waits for a reload
+	if c.Has(configs.RoleNamesrv) || c.Has(configs.RoleBroker) {
+		n.monitor.Health.Add(health.Process, n.budget)
+	}
 	if err := n.openRoles(c, inputs); err != nil {
 		for _, release := range slices.Backward(n.closers) {
 			if err := release(); err != nil {

@@ -46,7 +46,8 @@ func runServiceOnce(ctx context.Context, o Options, ready func(*Node), hangups <
 	if err != nil {
 		return err
 	}
-	budget, restoreLimit, err := resources.LimitMemory(workload(n.Config()), os.LookupEnv, resources.ReadCgroupLimit(os.DirFS("/")), starting)
+	root := os.DirFS("/")
+	budget, restoreLimit, err := resources.LimitMemory(workload(n.Config()), os.LookupEnv, resources.ReadCgroupLimit(root), resources.ReadHostMemory(root), starting)
 	if err != nil {
 		return ConfigError{err} // a restart would not help
 	}

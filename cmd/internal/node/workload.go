@@ -16,6 +16,7 @@ func workload(c *configs.Config) resources.Workload {
 		NameServer: c.Has(configs.RoleNamesrv), Controller: c.Has(configs.RoleController),
 		Broker: c.Has(configs.RoleBroker), BrokerMaxMessage: int64(c.Broker.MaxMessage),
 		Sidecar: c.Has(configs.RoleSidecar), SidecarMaxMessage: int64(c.Sidecar.MaxMessage),
+		Gateway:            c.Gateway.Listen != "" && (c.Has(configs.RoleNamesrv) || c.Has(configs.RoleBroker)),
 		ManyDownlinkQueues: fetchesByPattern(c),
 	}
 }

@@ -56,7 +56,7 @@ func minMemory(w Workload) int64 {
 
 // memoryCeiling returns the highest Go memory limit that fits a cgroup, or an error if that is too low.
 func memoryCeiling(w Workload, cgroup CgroupLimit) (int64, error) {
-	ceiling := cgroup.Bytes - max(cgroupMargin, cgroup.Bytes/8)
+	ceiling := ceilingOf(cgroup.Bytes)
 	least := minMemory(w)
 	if ceiling >= least {
 		return ceiling, nil
@@ -103,17 +103,18 @@ func BeginStart(lookupEnv func(string) (string, bool)) (starting *atomic.Bool, e
 
 // LimitMemory manages the Go runtime's soft memory limit until restore is called, and returns the
 // budget that fits it. Both stay within the cgroup's limit. If GOMEMLIMIT is set, the limit stays
-// and the budget follows it.
-func LimitMemory(w Workload, lookupEnv func(string) (string, bool), cgroup CgroupLimit, starting *atomic.Bool) (budget Budgets, restore func(), err error) {
+// and the budget follows it. The limit on connections also stays within the host's memory, in bytes.
+func LimitMemory(w Workload, lookupEnv func(string) (string, bool), cgroup CgroupLimit, host int64, starting *atomic.Bool) (budget Budgets, restore func(), err error) {
 	if hasGOMEMLIMIT(lookupEnv) {
-		return newBudgets(w, debug.SetMemoryLimit(-1)), func() {}, nil
+		limit := debug.SetMemoryLimit(-1)
+		return newBudgets(w, limit).limitConns(w, min(limit, ceilingOf(min(cgroup.Bytes, host)))), func() {}, nil
 	}
 	ceiling, err := memoryCeiling(w, cgroup)
 	if err != nil {
 		return Budgets{}, nil, err
 	}
 	floor, free := min(memoryFloor(w), ceiling), ceiling-tableMemory(w)
-	budget = newBudgets(w, min(floor, free))
+	budget = newBudgets(w, min(floor, free)).limitConns(w, min(ceiling, ceilingOf(host)))
 	budget.Core.LimitRequests(free / 8 * 5) // the rest is for the request's frame, its response and the process
 	budget.Sidecar.LimitRequests(free / 8 * 5)
 	previous := debug.SetMemoryLimit(floor)
@@ -121,6 +122,8 @@ func LimitMemory(w Workload, lookupEnv func(string) (string, bool), cgroup Cgrou
 	switch {
 	case w.onlyController():
 		limit = controllerMemoryLimit
+	case w.Gateway:
+		limit = gatewayMemoryLimit(ceilingOf(host))
 	case w.Sidecar && !w.Broker && !w.NameServer && !w.ManyDownlinkQueues:
 		limit = ignoringPeaks(sidecarMemoryLimit)
 	}
@@ -140,6 +143,14 @@ func LimitMemory(w Workload, lookupEnv func(string) (string, bool), cgroup Cgrou
 // memoryLimit returns a limit with headroom above live bytes. Under a lower one, as with 100,000
 // topics, the garbage collector would run continuously. The floor holds up to two thirds live bytes.
 func memoryLimit(floor, live int64) int64 { return max(floor, live+min(live/2, live/4+floor/2)) }
+
+// gatewayMemoryLimit replaces memoryLimit for a process with a gateway. Fragmentation takes a fifth of the memory of
+// tunnels, and their handshakes make much garbage, so it gives more headroom while the host has space for it.
+func gatewayMemoryLimit(hostCeiling int64) func(floor, live int64) int64 {
+	return func(floor, live int64) int64 {
+		return max(memoryLimit(floor, live), min(live+live/2, hostCeiling))
+	}
+}
 
 // controllerMemoryLimit replaces memoryLimit for a controller. Its live bytes are mostly connections and their stacks,
 // which make little garbage. Fragmentation takes a fifth of them, so with less headroom the collector would

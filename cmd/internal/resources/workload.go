@@ -11,6 +11,7 @@ type Workload struct {
 	Name string
 	// The roles that the process runs.
 	NameServer, Controller, Broker, Sidecar bool
+	Gateway                                 bool // is set if the process accepts the tunnels of edges
 	// The size limits of a message, in bytes.
 	BrokerMaxMessage, SidecarMaxMessage int64
 	// ManyDownlinkQueues is set if a downlink may read thousands of queues. With their goroutines, the garbage

@@ -31,6 +31,8 @@ type Engine interface {
 	Statistics(brokerstats.Detail) *brokerstats.Reading
 	Queries() *query.Store
 	Pipe(ctx context.Context, client netip.AddrPort) (net.Conn, error)
+	Adopt(ctx context.Context, conn net.Conn, loggedIn bool) error
+	Advertised() string
 }
 
 // Sidecar is the content of the sidecar role's slot. A replica's standby is the slot's Fallback.

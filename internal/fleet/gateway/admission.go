@@ -32,7 +32,7 @@ func (s *Server) admit(r *http.Request) (a admission, err error) {
 // bound returns a context that ends with the admission.
 func (a admission) bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	if a.id == nil {
-		return ctx, func() {}
+		return context.WithCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.left)
 	stop := context.AfterFunc(a.issuer.replaced, cancel)

@@ -18,11 +18,12 @@ const gatewayHistory = 1 << 10
 // compress puts the tunnel's stream into blocks. Until the login they are all plain, which takes no memory.
 func (t *tunnel) compress() {
 	loggedIn := func() bool { return !t.login.Pending() }
-	t.fromEdge = newInflater(t.fromEdge, loggedIn)
+	t.inflater = newInflater(t.fromEdge, loggedIn)
+	t.fromEdge = t.inflater
 	t.toEdge = &compressor{to: t.toEdge, enabled: loggedIn, deflater: wsstream.Deflater{Keep: gatewayHistory}}
 }
 
-func newInflater(from io.Reader, admit func() bool) io.Reader {
+func newInflater(from io.Reader, admit func() bool) *wsstream.Inflater {
 	return &wsstream.Inflater{From: bufio.NewReaderSize(from, socketBuffer), Admit: admit}
 }
 

@@ -45,8 +45,11 @@ func (s *Server) claimRun(ctx context.Context, id *enroll.Identity, query url.Va
 	case id.Run:
 	case "": // another copy may be passing another gateway now
 		req.Waiting = false
-		recheck := time.AfterFunc(recheckDelay, func() { s.settleRuns(ctx, req) })
-		context.AfterFunc(ctx, func() { recheck.Stop() })
+		time.AfterFunc(recheckDelay, func() {
+			if ctx.Err() == nil {
+				s.settleRuns(ctx, req)
+			}
+		})
 	default:
 		return enroll.InUse(id.Edge)
 	}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -21,14 +22,18 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
-	"github.com/sluicemq/sluice/internal/net/prelogin"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
 )
 
 const (
-	// maxTunnels is what a broker and a name server accept together.
-	maxTunnels = 16384
+	// defaultTunnels is the limit if the process's memory is unknown.
+	defaultTunnels = 16384
+	// Handshakes wait while maxOpening tunnels are being connected to their targets. Otherwise a fleet that returns at once
+	// would take the processors from those, until they time out. One counts for openingTurn at most, as its target may hang.
+	maxOpening  = 64
+	openingTurn = 500 * time.Millisecond
 	// connectTimeout bounds the check of a target and the connection to it. It is shorter than an edge's timeout,
 	// so that the edge learns the cause.
 	connectTimeout    = 3 * time.Second
@@ -54,8 +59,16 @@ type Options struct {
 	Cluster string
 	Signer  *signature.Signer // of the gateway's own requests, never of an edge's
 	Network sockets.Network   // nil: the operating system's
-	Logins  *prelogin.Table   // may be nil
-	Logger  *slog.Logger
+	// Local, if set, returns the server of this process that has an address, or nil. Tunnels reach it without a socket.
+	Local func(address string) LocalServer
+	// Budget, if set, limits the tunnels, and the connections that have not logged in.
+	Budget *membudget.Budget
+	Logger *slog.Logger
+}
+
+// A LocalServer is a name server or a broker in the gateway's process. See remoting.Server.Adopt.
+type LocalServer interface {
+	Adopt(ctx context.Context, conn net.Conn, loggedIn bool) error
 }
 
 // A Server accepts tunnels, and connects each to a server of its cluster.
@@ -68,11 +81,15 @@ type Server struct {
 	nextNameServer atomic.Uint32
 	headerMemory   *semaphore.Weighted
 	loginHeaders   *semaphore.Weighted // headerMemory for tunnels that have not logged in
+	responses      *semaphore.Weighted // see sharedResponses
+	opening        chan struct{}       // a semaphore; see maxOpening
+	crowded        atomic.Bool         // see crowd
 	warnings       *rate.Limiter
 	counters
 
 	mu       sync.Mutex
 	limit    int // of tunnels; 0 once Run stops
+	crowd    int
 	tunnels  int // including those that are being opened
 	handlers sync.WaitGroup
 }
@@ -81,8 +98,9 @@ type Server struct {
 func NewServer(o Options) (*Server, error) {
 	o.Network = sockets.OrSystem(o.Network)
 	s := &Server{
-		o: o, brokers: newDirectory(o), limit: maxTunnels, loginHeaders: semaphore.NewWeighted(2 * maxHeader),
+		o: o, brokers: newDirectory(o), limit: cmp.Or(o.Budget.Conns(), defaultTunnels), loginHeaders: semaphore.NewWeighted(2 * maxHeader),
 		headerMemory: semaphore.NewWeighted(sharedHeaders), warnings: rate.NewLimiter(rate.Every(10*time.Second), 10),
+		responses: semaphore.NewWeighted(sharedResponses), opening: make(chan struct{}, maxOpening), crowd: crowd,
 	}
 	if o.Authority != nil {
 		s.tables = newSurvey(o, s.brokers)
@@ -105,9 +123,10 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 func (s *Server) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	server := httpguard.NewServer(ctx, httpguard.Options{
-		Handler: http.HandlerFunc(s.serve), Conns: &httpguard.Conns{Limit: httpguard.MaxConnections, Clients: true}, TLS: s.tlsConfig(),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(ctx, w, r) }), TLS: s.tlsConfig(),
+		Conns:   &httpguard.Conns{Limit: httpguard.MaxConnections, Clients: true, OnNoDescriptor: func() { s.o.Budget.Refuse(0) }},
 		Hosts:   httpguard.Hosts{Allowed: []string{"*"}}, // serve rejects all browsers
-		Timeout: httpguard.HeaderTimeout, Logins: s.o.Logins, Logger: s.o.Logger,
+		Timeout: httpguard.HeaderTimeout, Logins: s.o.Budget.Logins(), Logger: s.o.Logger,
 	})
 	group.Go(func() error { return s.brokers.run(ctx) })
 	if s.tables != nil {
@@ -138,78 +157,115 @@ func rejectionOf(err error, otherwise reason) *rejection {
 	return &rejection{otherwise, err}
 }
 
-func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	if !s.enter() {
-		s.reject(w, r, &rejection{overloaded, fmt.Errorf("the gateway is stopping, or has its limit of %d tunnels", maxTunnels)})
+// serve responds to a request. A tunnel outlasts it, so that the memory of the request is freed, and ends with ctx.
+func (s *Server) serve(ctx context.Context, w http.ResponseWriter, r *http.Request) {
+	err := s.enter()
+	if err != nil {
+		s.reject(w, r, &rejection{overloaded, err})
 		return
 	}
-	defer s.leave()
+	started := false
+	defer func() {
+		if !started {
+			s.leave()
+		}
+	}()
 	if r.Method == http.MethodPost && s.issuer.Load() != nil {
 		s.serveApplication(w, r)
 	} else {
-		s.serveTunnel(w, r)
+		started = s.serveTunnel(ctx, w, r)
 	}
 }
 
-func (s *Server) serveTunnel(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveTunnel(ctx context.Context, w http.ResponseWriter, r *http.Request) (started bool) {
 	admitted, err := s.admit(r)
 	if err != nil {
 		s.reject(w, r, rejectionOf(err, badRequest))
-		return
+		return false
 	}
-	login := httpguard.VisitorOf(r).Login
+	t := &tunnel{gateway: s, visitor: httpguard.VisitorOf(r)}
+	t.login = t.visitor.Login
 	if admitted.id != nil {
-		login.Leave()
+		defer s.awaitTurn()()
+		t.login.Leave()
 	}
-	ctx, cancel := admitted.bound(r.Context())
-	defer cancel()
-	if err := s.claimRun(ctx, admitted.id, r.URL.Query()); err != nil {
+	t.ctx, t.cancel = admitted.bound(ctx)
+	stop := context.AfterFunc(r.Context(), t.cancel)
+	defer func() {
+		if !started {
+			t.cancel()
+		}
+	}()
+	if err := s.claimRun(t.ctx, admitted.id, r.URL.Query()); err != nil {
 		s.reject(w, r, s.appealFor(r, &rejection{refused, err}))
-		return
+		return false
 	}
-	server, rejected := s.connect(r, admitted.id)
+	var rejected *rejection
+	t.server, rejected = s.connect(r, admitted.id)
 	if rejected != nil {
 		s.reject(w, r, s.appealFor(r, rejected))
-		return
+		return false
 	}
+	stop()
 	upgrader := websocket.Upgrader{
 		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: []string{compressedSubprotocol, subprotocol},
-		ReadBufferSize: socketBuffer, WriteBufferSize: copyBuffer + blockPrefixes, WriteBufferPool: &serverWriteBuffers,
+		WriteBufferSize: copyBuffer + blockPrefixes, WriteBufferPool: &serverWriteBuffers,
 		Error: func(w http.ResponseWriter, r *http.Request, _ int, err error) {
 			s.reject(w, r, &rejection{badRequest, err})
 		},
 	}
-	ws, err := upgrader.Upgrade(w, r, nil)
-	if _, responded := errors.AsType[websocket.HandshakeError](err); !responded { // the connection is hijacked
-		defer login.Leave()
-	}
+	hijacked := &hijacker{ResponseWriter: w}
+	ws, err := upgrader.Upgrade(hijacked, r, nil)
 	if err != nil {
-		_ = server.Close()
-		return
+		if _, responded := errors.AsType[websocket.HandshakeError](err); !responded { // the connection is hijacked
+			t.login.Leave()
+		}
+		_ = t.server.Close()
+		return false
+	}
+	if admitted.id != nil {
+		clear(r.TLS.PeerCertificates) // the connection would keep them, and TLS 1.3 has no use for them after its handshake
 	}
 	s.opened.Add(1)
-	if err := newTunnel(s, ws, server, login).run(ctx); err != nil && s.warnings.Allow() {
-		s.o.Logger.Warn("tunnel closed", "from", r.RemoteAddr, "reason", err)
-	}
+	t.wsBuffer = hijacked.buffer
+	t.start(ws)
+	return true
 }
 
 var serverWriteBuffers sync.Pool
 
-func (s *Server) enter() bool {
+// awaitTurn waits until fewer than maxOpening tunnels are being opened, and adds one until end is called.
+func (s *Server) awaitTurn() (end func()) {
+	s.opening <- struct{}{}
+	late := time.AfterFunc(openingTurn, func() { <-s.opening })
+	return func() {
+		if late.Stop() {
+			<-s.opening
+		}
+	}
+}
+
+func (s *Server) enter() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.limit == 0 {
+		return errors.New("the gateway is stopping")
+	}
 	if s.tunnels >= s.limit {
-		return false
+		s.o.Budget.Refuse(s.limit)
+		return fmt.Errorf("the gateway has its limit of %d tunnels; see 'sluice status' at the core", s.limit)
 	}
 	s.tunnels++
+	s.crowded.Store(s.tunnels > s.crowd)
 	s.handlers.Add(1)
-	return true
+	return nil
 }
 
 func (s *Server) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tunnels--
+	s.crowded.Store(s.tunnels > s.crowd)
 	s.handlers.Done()
 }
 
@@ -234,7 +290,7 @@ func (s *Server) connect(r *http.Request, id *enroll.Identity) (net.Conn, *rejec
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), connectTimeout)
 	defer cancel()
-	server, rejected := s.dial(ctx, target)
+	server, rejected := s.dial(ctx, target, id != nil)
 	if rejected != nil {
 		return nil, rejected
 	}
@@ -244,7 +300,7 @@ func (s *Server) connect(r *http.Request, id *enroll.Identity) (net.Conn, *rejec
 	if id != nil {
 		err = s.declareEdge(ctx, server, target, id, client)
 	} else {
-		_, err = server.Write(access.DeclareClient(client, s.o.Signer)) // fits into the empty socket buffer
+		_, err = server.Write(access.DeclareClient(client, s.o.Signer)) // it cannot wait for long: the connection is new
 	}
 	if err != nil {
 		_ = server.Close()
@@ -267,9 +323,9 @@ func checkHandshake(r *http.Request, target string) error {
 	return nil
 }
 
-func (s *Server) dial(ctx context.Context, target string) (net.Conn, *rejection) {
+func (s *Server) dial(ctx context.Context, target string, loggedIn bool) (net.Conn, *rejection) {
 	if target == anyNameServer {
-		return s.dialNameServer(ctx)
+		return s.dialNameServer(ctx, loggedIn)
 	}
 	_, unix := sockets.UnixPath(target)
 	registered, err := s.brokers.has(ctx, target)
@@ -279,7 +335,7 @@ func (s *Server) dial(ctx context.Context, target string) (net.Conn, *rejection)
 	case !registered || unix:
 		return nil, &rejection{unknownTarget, fmt.Errorf("%.100q is not a registered broker of the gateway's cluster", target)}
 	}
-	conn, err := s.o.Network.Dial(ctx, target)
+	conn, err := s.reach(ctx, target, loggedIn)
 	if err != nil {
 		return nil, &rejection{unreachable, fmt.Errorf("the gateway cannot reach the broker %s: %w", target, err)}
 	}
@@ -288,19 +344,36 @@ func (s *Server) dial(ctx context.Context, target string) (net.Conn, *rejection)
 
 // dialNameServer begins with another name server each time. One that is frozen still accepts connections, so the race
 // is for a response.
-func (s *Server) dialNameServer(ctx context.Context) (net.Conn, *rejection) {
+func (s *Server) dialNameServer(ctx context.Context, loggedIn bool) (net.Conn, *rejection) {
 	all := s.o.NameServers
 	start := int(s.nextNameServer.Add(1) % uint32(len(all)))
 	conn, _, err := dialFirst(ctx, len(all), start, nameServerStagger, func(ctx context.Context, i int) (net.Conn, error) {
 		if len(all) > 1 {
 			s.brokers.awaitResponse(ctx, all[i])
 		}
-		return s.o.Network.Dial(ctx, all[i])
+		return s.reach(ctx, all[i], loggedIn)
 	})
 	if err != nil {
 		return nil, &rejection{unreachable, fmt.Errorf("the gateway cannot reach a name server: %w", err)}
 	}
 	return conn, nil
+}
+
+// reach connects to a server, through a pipe if it is in this process.
+func (s *Server) reach(ctx context.Context, address string, loggedIn bool) (net.Conn, error) {
+	var local LocalServer
+	if s.o.Local != nil {
+		local = s.o.Local(address)
+	}
+	if local == nil {
+		return s.o.Network.Dial(ctx, address)
+	}
+	ours, theirs := newPipe(s.responses)
+	err := local.Adopt(ctx, theirs, loggedIn)
+	if err != nil {
+		return nil, err
+	}
+	return ours, nil
 }
 
 // A quietListener applies keepAlive to its connections.

@@ -9,10 +9,12 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/websocket"
 
+	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
@@ -40,58 +42,53 @@ var errMalformed = errors.New("malformed frame from the edge")
 
 // A tunnel passes frames between an edge and a server.
 type tunnel struct {
-	gateway *Server
-	edge    wsstream.Stream
-	socket  net.Conn // of edge
-	server  net.Conn
-	login   *prelogin.Entry
+	gateway  *Server
+	edge     wsstream.Stream
+	wsBuffer *bufio.Reader // of edge
+	socket   net.Conn      // of edge
+	visitor  httpguard.Visitor
+	server   net.Conn
+	login    *prelogin.Entry
 
+	ctx    context.Context // ends with the tunnel
+	cancel context.CancelFunc
+	ending atomic.Pointer[time.Timer] // runs once one direction has ended
+
+	inflater *wsstream.Inflater // nil without compression
 	fromEdge io.Reader
 	toServer io.Writer
 	toEdge   io.Writer
 	sending  longlock.Mutex // held while a frame is written to the edge
 }
 
-func newTunnel(gateway *Server, ws *websocket.Conn, server net.Conn, login *prelogin.Entry) *tunnel {
-	t := &tunnel{gateway: gateway, edge: wsstream.Stream{WS: ws}, socket: socketOf(ws), server: server, login: login}
-	t.edge.Counts = &gateway.bytes
+// start passes on frames in the background, until either connection or t.ctx ends. It then leaves the gateway.
+// Goroutines do not outlast their bursts, because their stacks would keep the size that a burst needs.
+func (t *tunnel) start(ws *websocket.Conn) {
+	t.edge, t.socket = wsstream.Stream{WS: ws, Counts: &t.gateway.bytes}, socketOf(ws)
 	t.fromEdge, t.toEdge = &t.edge, timedWriter{&t.edge, ws.SetWriteDeadline}
-	t.toServer = timedWriter{server, server.SetWriteDeadline}
+	t.toServer = timedWriter{t.server, t.server.SetWriteDeadline}
 	if ws.Subprotocol() == compressedSubprotocol {
 		t.compress()
 	}
-	return t
+	t.login.OnEvict(t.cancel)
+	context.AfterFunc(t.ctx, t.close)
+	go t.send()
+	go t.receive()
 }
 
-// run returns when both connections are closed. Its error is the edge's violation of the protocol, if any.
-func (t *tunnel) run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	t.login.OnEvict(cancel)
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer cancel()
-	defer t.close()
-	defer context.AfterFunc(ctx, t.close)()
-	sent := make(chan struct{})
-	running.Go(func() {
-		t.sendAll()
-		close(sent)
-		defer time.AfterFunc(linger, cancel).Stop()
-		_ = t.edge.WS.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Now().Add(linger))
-		<-ctx.Done()
-	})
-	err := t.receiveAll(ctx)
-	if errors.Is(err, errMalformed) || errors.Is(err, wsstream.ErrBlock) {
-		return err
+// endDirection closes the tunnel at its second call, or linger after the first.
+func (t *tunnel) endDirection() {
+	timer := time.AfterFunc(linger, t.cancel)
+	first := t.ending.Swap(timer)
+	if first == nil {
+		return
 	}
-	// Closing a socket with unread bytes resets the connection, which could discard its last frames.
-	defer time.AfterFunc(linger, cancel).Stop()
-	if server, ok := t.server.(interface{ CloseWrite() error }); !ok || server.CloseWrite() != nil {
-		_ = t.server.Close()
-	}
-	_, _ = io.Copy(io.Discard, &t.edge)
-	<-sent
-	return nil
+	first.Stop()
+	timer.Stop()
+	t.cancel()
+	t.close()
+	t.login.Leave()
+	t.gateway.leave()
 }
 
 func (t *tunnel) close() {
@@ -99,21 +96,29 @@ func (t *tunnel) close() {
 	_ = t.server.Close()
 }
 
-// sendAll passes the server's frames to the edge until either connection ends.
-func (t *tunnel) sendAll() {
-	in := bufio.NewReaderSize(t.server, readBuffer)
+// send passes the server's frames to the edge until either connection ends, or until a pipe is empty.
+func (t *tunnel) send() {
+	in := getReader(t.server)
+	defer putReader(in)
+	pipe, _ := t.server.(*pipeEnd)
 	for err := error(nil); err == nil; {
-		if _, err = in.Peek(4); err == nil {
+		if pipe != nil && in.Buffered() == 0 && pipe.ResumeWhenReadable(t.send) {
+			return
+		}
+		_, err = in.Peek(4)
+		if err == nil {
 			err = t.sendBurst(in)
 		}
 	}
+	defer t.endDirection()
+	_ = t.edge.WS.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Now().Add(linger))
 }
 
 // sendBurst passes on the frames that have begun to arrive, in as few messages as possible.
 func (t *tunnel) sendBurst(in *bufio.Reader) error {
 	t.sending.Lock()
 	defer t.sending.Unlock()
-	out := getWriter(t.toEdge)
+	out := getWriter(t.toEdge, false)
 	defer putWriter(out)
 	for in.Buffered() >= 4 {
 		if t.login.Pending() && provesLogin(in) {
@@ -127,9 +132,39 @@ func (t *tunnel) sendBurst(in *bufio.Reader) error {
 	return out.Flush()
 }
 
-// receiveAll passes the edge's frames to the server until either connection ends.
+// receive waits for the edge with a small stack, and then passes its frames to the server.
+func (t *tunnel) receive() {
+	t.visitor.AwaitInput()
+	t.passRequests()
+}
+
+// passRequests returns when either connection has ended, or when the tunnel is parked.
+func (t *tunnel) passRequests() {
+	err := t.receiveAll(t.ctx)
+	if err == nil {
+		go t.receive()
+		return
+	}
+	defer t.endDirection()
+	if errors.Is(err, errMalformed) || errors.Is(err, wsstream.ErrBlock) {
+		t.close()
+		if t.gateway.warnings.Allow() {
+			t.gateway.o.Logger.Warn("tunnel closed", "from", t.visitor.Addr, "reason", err)
+		}
+		return
+	}
+	// Closing a socket with unread bytes resets the connection, which could discard its last frames.
+	defer time.AfterFunc(linger, t.cancel).Stop()
+	if server, ok := t.server.(interface{ CloseWrite() error }); !ok || server.CloseWrite() != nil {
+		_ = t.server.Close()
+	}
+	_, _ = io.Copy(io.Discard, &t.edge)
+}
+
+// receiveAll passes the edge's frames to the server. It returns nil if it has parked the tunnel.
 func (t *tunnel) receiveAll(ctx context.Context) error {
-	in := bufio.NewReaderSize(t.fromEdge, smallHeader)
+	in := getReader(t.fromEdge)
+	defer putReader(in)
 	for {
 		if _, err := in.Peek(frameStart); err != nil {
 			return err
@@ -137,12 +172,15 @@ func (t *tunnel) receiveAll(ctx context.Context) error {
 		if err := t.receiveBurst(ctx, in); err != nil {
 			return err
 		}
+		if in.Buffered() == 0 && t.park() {
+			return nil
+		}
 	}
 }
 
 // receiveBurst passes on the frames that have begun to arrive.
 func (t *tunnel) receiveBurst(ctx context.Context, in *bufio.Reader) (err error) {
-	out := getWriter(t.toServer)
+	out := getWriter(t.toServer, t.gateway.crowded.Load()) // thousands may wait for the rest of a frame, or for their server
 	defer putWriter(out)
 	for err == nil && in.Buffered() >= frameStart {
 		err = t.receiveFrame(ctx, in, out)
@@ -250,18 +288,41 @@ func (w timedWriter) Write(p []byte) (int, error) {
 	return w.to.Write(p)
 }
 
-// writers are the buffers of tunnels that are passing on frames. An idle tunnel has none.
-var writers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, copyBuffer) }}
+// These are the buffers of tunnels that are passing on frames.
+var (
+	readers      = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, smallHeader) }}
+	writers      = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, copyBuffer) }}
+	smallWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, smallHeader) }}
+)
 
-func getWriter(to io.Writer) *bufio.Writer {
-	w := writers.Get().(*bufio.Writer)
+func getReader(from io.Reader) *bufio.Reader {
+	r := readers.Get().(*bufio.Reader)
+	r.Reset(from)
+	return r
+}
+
+func putReader(r *bufio.Reader) {
+	r.Reset(nil)
+	readers.Put(r)
+}
+
+func getWriter(to io.Writer, small bool) *bufio.Writer {
+	pool := &writers
+	if small {
+		pool = &smallWriters
+	}
+	w := pool.Get().(*bufio.Writer)
 	w.Reset(to)
 	return w
 }
 
 func putWriter(w *bufio.Writer) {
 	w.Reset(nil)
-	writers.Put(w)
+	if w.Size() == copyBuffer {
+		writers.Put(w)
+	} else {
+		smallWriters.Put(w)
+	}
 }
 
 // copyBytes copies exactly n bytes, straight into the buffer of out.

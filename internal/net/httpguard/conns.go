@@ -34,10 +34,11 @@ var errHeaderMemory = errors.New("too many requests with large headers are in fl
 // Conns tracks and bounds the connections of an HTTP server. At the limit, a new connection replaces
 // the one whose client has been silent longest, or waits if all are in use.
 type Conns struct {
-	Limit       int          // of connections that are served at once
-	Clients     bool         // connections may take only the file descriptors of clients; see package fdlimit
-	queued      atomic.Int64 // connections that listeners have accepted and not added yet
-	headerBytes atomic.Int64 // in use of SharedHeaders
+	Limit          int          // of connections that are served at once
+	Clients        bool         // connections may take only the file descriptors of clients; see package fdlimit
+	OnNoDescriptor func()       // is called for each connection that is closed for lack of one; may be nil
+	queued         atomic.Int64 // connections that listeners have accepted and not added yet
+	headerBytes    atomic.Int64 // in use of SharedHeaders
 
 	mu    sync.Mutex
 	conns map[*trackedConn]struct{}
@@ -68,6 +69,9 @@ func (t *Conns) add(c *trackedConn, force bool) bool {
 func (t *Conns) admits(conn net.Conn) bool {
 	if !t.Clients || fdlimit.AdmitsClient(conn) {
 		return true
+	}
+	if t.OnNoDescriptor != nil {
+		t.OnNoDescriptor()
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -95,6 +95,7 @@ type Inflater struct {
 	Admit func() bool // is asked before each compressed block
 
 	history []byte
+	packed  []byte // takes the place of history; see Pack
 	unread  []byte // the end of history
 	plain   uint64 // bytes left of a plain block
 	err     error
@@ -133,6 +134,7 @@ func (f *Inflater) nextBlock() error {
 	if _, err := io.ReadFull(f.From, block); err != nil {
 		return err
 	}
+	f.unpack()
 	d := decoders.Get().(*decoder) // only now, so that a slow peer holds none
 	defer decoders.Put(d)
 	_ = d.flate.(flate.Resetter).Reset(bytes.NewReader(append(block, syncMarker+finalBlock...)), f.history) // never fails

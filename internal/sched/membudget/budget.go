@@ -66,6 +66,8 @@ type Budget struct {
 	shares     [shares]share
 	buffers    bufferCache
 	logins     *prelogin.Table
+	conns      int
+	refusal    atomic.Pointer[Refusal]
 }
 
 // A share has two pools. Small requests that find main exhausted queue for reserve, so they never

@@ -1,0 +1,72 @@
+package gateway
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"reflect"
+	"time"
+)
+
+// crowd is the number of tunnels beyond which the idle ones are parked. That frees over half of their memory, and
+// costs some microseconds for each burst.
+const crowd = 256
+
+// park prepares an idle tunnel to wait for its socket without buffers. It returns false if the gateway has few
+// tunnels, or if a layer above the socket has unread bytes. Only the receiving goroutine calls it.
+func (t *tunnel) park() bool {
+	if !t.gateway.crowded.Load() || t.login.Pending() || t.inflater != nil && t.inflater.Buffered() > 0 {
+		return false
+	}
+	// TLS survives a timeout. The WebSocket would not, so this reads below it.
+	_ = t.socket.SetReadDeadline(time.Unix(1, 0)) // a closed socket fails the read
+	_, err := t.wsBuffer.Peek(1)
+	_ = t.socket.SetReadDeadline(time.Time{})
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		return false
+	}
+	if t.inflater != nil {
+		t.inflater.Pack()
+	}
+	if conn, ok := t.edge.WS.NetConn().(*tls.Conn); ok {
+		dropReadBuffers(conn)
+	}
+	return true
+}
+
+// dropReadBuffers frees the empty buffers of a connection whose last Read has timed out. crypto/tls keeps them at
+// their largest size, up to 40 KB, and has no method for this. With a version of Go that has other fields, it does nothing.
+func dropReadBuffers(conn *tls.Conn) {
+	raw, handshake, plain := fieldOf[bytes.Buffer](conn, "rawInput"), fieldOf[bytes.Buffer](conn, "hand"), fieldOf[bytes.Reader](conn, "input")
+	if raw != nil && handshake != nil && plain != nil && raw.Len()+handshake.Len()+plain.Len() == 0 {
+		*raw, *handshake, *plain = bytes.Buffer{}, bytes.Buffer{}, bytes.Reader{}
+	}
+}
+
+// fieldOf returns a field of conn, or nil if it has none of that name and type.
+func fieldOf[T any](conn *tls.Conn, name string) *T {
+	field := reflect.ValueOf(conn).Elem().FieldByName(name)
+	if !field.IsValid() || field.Type() != reflect.TypeFor[T]() {
+		return nil
+	}
+	return (*T)(field.Addr().UnsafePointer())
+}
+
+// A hijacker gives a WebSocket a small read buffer, which its tunnel can inspect.
+type hijacker struct {
+	http.ResponseWriter
+	buffer *bufio.Reader
+}
+
+func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffers, err := http.NewResponseController(h.ResponseWriter).Hijack()
+	if err == nil && buffers.Reader.Buffered() == 0 { // else the handshake fails
+		h.buffer = bufio.NewReaderSize(conn, socketBuffer)
+		buffers = bufio.NewReadWriter(h.buffer, buffers.Writer)
+	}
+	return conn, buffers, err
+}
