@@ -2,6 +2,7 @@ package statefile_test
 
 import (
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -49,5 +50,14 @@ func TestReadCopyReadsAgainWhenFilesAreReplacedMeanwhile(t *testing.T) {
 	changes = 100
 	if got, err := statefile.ReadCopy(reader, name, (*table).check); err == nil {
 		t.Errorf("files that change during every read give %v", got)
+	}
+}
+
+func TestWithSharesTheOtherRowsAndLeavesTheOriginal(t *testing.T) {
+	before := statefile.NewCopy[int, table]().With(map[string]*int{"kept": new(1), "changed": new(2)})
+	after := before.With(map[string]*int{"changed": new(3)})
+	changed := maps.Collect(after.View().Since(before.View()))
+	if len(changed) != 1 || *changed["changed"] != 3 || after.View().Len() != 2 || *before.View().Get("changed") != 2 {
+		t.Errorf("the changed rows are %v", changed)
 	}
 }

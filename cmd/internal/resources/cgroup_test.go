@@ -1,6 +1,7 @@
 package resources
 
 import (
+	"math"
 	"runtime/debug"
 	"strings"
 	"sync/atomic"
@@ -74,7 +75,7 @@ func TestCgroupSizesTheMemory(t *testing.T) {
 	} {
 		w := workloadOf(tt.role)
 		w.BrokerMaxMessage, w.SidecarMaxMessage = 4*mib, 4*mib
-		budget, restore, err := LimitMemory(w, unset, CgroupLimit{tt.cgroup * mib, "memory.max"}, new(atomic.Bool))
+		budget, restore, err := LimitMemory(w, unset, CgroupLimit{tt.cgroup * mib, "memory.max"}, math.MaxInt64, new(atomic.Bool))
 		if err != nil {
 			if tt.wantErr == "" || !strings.Contains(err.Error(), tt.wantErr) {
 				t.Errorf("%+v: %v", tt, err)
@@ -94,7 +95,7 @@ func TestCgroupSizesTheMemory(t *testing.T) {
 
 func TestGOMEMLIMITOverridesTheCgroup(t *testing.T) {
 	set := func(string) (string, bool) { return "20MiB", true }
-	if _, _, err := LimitMemory(workloadOf("sidecar"), set, CgroupLimit{Bytes: 1}, new(atomic.Bool)); err != nil {
+	if _, _, err := LimitMemory(workloadOf("sidecar"), set, CgroupLimit{Bytes: 1}, math.MaxInt64, new(atomic.Bool)); err != nil {
 		t.Error(err)
 	}
 }

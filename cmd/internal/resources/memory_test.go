@@ -1,6 +1,7 @@
 package resources
 
 import (
+	"math"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -23,7 +24,7 @@ func TestMemoryLimit(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	limit := func(maxMessage int64, inEnvironment bool) int64 {
 		w := Workload{SidecarMaxMessage: maxMessage}
-		_, restore, err := LimitMemory(w, func(string) (string, bool) { return map[bool]string{true: "1GiB"}[inEnvironment], inEnvironment }, noCgroupLimit, new(atomic.Bool))
+		_, restore, err := LimitMemory(w, func(string) (string, bool) { return map[bool]string{true: "1GiB"}[inEnvironment], inEnvironment }, noCgroupLimit, math.MaxInt64, new(atomic.Bool))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -37,7 +37,7 @@ func (s *site) secure() (*Server, *signature.Signer) {
 	start(s.t, broker.Run)
 	gateway, err := NewServer(Options{
 		Listen: securedAddr, TLS: s.serverTLS, NameServers: []string{nameServerAddr}, Network: s.network, Logger: discard,
-		Signer: control.Signer(), Logins: budget.Logins(),
+		Signer: control.Signer(), Budget: budget,
 	})
 	must(s.t, err)
 	start(s.t, gateway.Run)
