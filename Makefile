@@ -352,11 +352,12 @@ simulate:
 mutations:
 	$(GO) test ./internal/cluster/replica/simulation -tags $(BUILD_TAGS),mutation -count=1 -timeout 30m -v -run '^TestMutations$$'
 
-# $(FLEET_EDGES) edges reconnect to one broker and drain at once, and as many get a roll-out, as a table. Needs 16,000 open files for each process.
-FLEET_EDGES ?= 5000
-FLEET_BACKLOG ?= 400
+# $(FLEET_EDGES) edges join a core, drain at once, get a roll-out and return after its restart, as a table.
+# The hard limit on open files must be at least three for each edge plus 2,500.
+FLEET_EDGES ?= 5800
+FLEET_BACKLOG ?= 100
 bench-fleet:
-	FLEET_EDGES=$(FLEET_EDGES) FLEET_BACKLOG=$(FLEET_BACKLOG) $(GO) test ./test/scale -tags $(BUILD_TAGS),system -count=1 -timeout 30m -v -run '^TestFleet'
+	FLEET_EDGES=$(FLEET_EDGES) FLEET_BACKLOG=$(FLEET_BACKLOG) $(GO) test ./test/scale -tags $(BUILD_TAGS),system -count=1 -timeout 1h -v -run '^TestFleet'
 
 # What a large backlog, many topics, cold readers and flash cost, as a table. $(SCALE_GB) GB go to the directory for temporary files.
 scale:

@@ -65,10 +65,29 @@ func goroutinesIn(function string) int {
 }
 
 func TestParkedTunnelsPassEveryFrame(t *testing.T) {
+	t.Run("pipe", func(t *testing.T) {
+		echoFrames(t, securedURL, func(t *testing.T) *site {
+			s := newCrowdedSite(t, 10)
+			s.crowdBroker()
+			return s.site
+		})
+	})
+	t.Run("socket", func(t *testing.T) {
+		echoFrames(t, gatewayURL, func(t *testing.T) *site {
+			s := newSite(t)
+			s.gateway.mu.Lock()
+			defer s.gateway.mu.Unlock()
+			s.gateway.crowd = 0
+			return s
+		})
+	})
+}
+
+// echoFrames sends frames of random sizes through one tunnel, concurrently and with pauses.
+func echoFrames(t *testing.T, url string, open func(*testing.T) *site) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newCrowdedSite(t, 10)
-		s.crowdBroker()
-		client := s.client(s.edge(securedURL))
+		s := open(t)
+		client := s.client(s.edge(url))
 		var callers sync.WaitGroup
 		for seed := range uint64(4) {
 			callers.Go(func() {

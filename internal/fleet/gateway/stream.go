@@ -20,9 +20,10 @@ import (
 
 // Buffer sizes in bytes. A tunnel has a write buffer only while it writes.
 const (
+	readBuffer      = 1 << 10 // larger reads bypass it
 	edgeWriteBuffer = 64 << 10
-	socketBuffer    = 512 // one for the WebSocket, and one for blocks; larger reads bypass it
-	blockPrefixes   = 64  // added to a write buffer, so that a full write stays one WebSocket frame
+	socketBuffer    = readBuffer / 2 // one for the WebSocket, and one for blocks
+	blockPrefixes   = 64             // added to a write buffer, so that a full write stays one WebSocket frame
 )
 
 var edgeWriteBuffers sync.Pool

@@ -73,7 +73,7 @@ func (t *tunnel) start(ws *websocket.Conn) {
 	t.login.OnEvict(t.cancel)
 	context.AfterFunc(t.ctx, t.close)
 	go t.send()
-	go t.receive()
+	go t.passRequests()
 }
 
 // endDirection closes the tunnel at its second call, or linger after the first.
@@ -96,18 +96,22 @@ func (t *tunnel) close() {
 	_ = t.server.Close()
 }
 
-// send passes the server's frames to the edge until either connection ends, or until a pipe is empty.
+// send passes the server's frames to the edge. It returns when either connection has ended, or another goroutine takes over.
 func (t *tunnel) send() {
-	in := getReader(t.server)
-	defer putReader(in)
+	in := getReader(&serverReaders, t.server)
+	defer putReader(&serverReaders, in)
 	pipe, _ := t.server.(*pipeEnd)
-	for err := error(nil); err == nil; {
+	for {
 		if pipe != nil && in.Buffered() == 0 && pipe.ResumeWhenReadable(t.send) {
 			return
 		}
-		_, err = in.Peek(4)
-		if err == nil {
-			err = t.sendBurst(in)
+		_, err := in.Peek(4)
+		if err != nil || t.sendBurst(in) != nil {
+			break
+		}
+		if pipe == nil && in.Buffered() == 0 && t.gateway.crowded.Load() {
+			go t.send()
+			return
 		}
 	}
 	defer t.endDirection()
@@ -132,13 +136,13 @@ func (t *tunnel) sendBurst(in *bufio.Reader) error {
 	return out.Flush()
 }
 
-// receive waits for the edge with a small stack, and then passes its frames to the server.
+// receive has a parked tunnel wait for its edge with a small stack, and then passes the frames to the server.
 func (t *tunnel) receive() {
 	t.visitor.AwaitInput()
 	t.passRequests()
 }
 
-// passRequests returns when either connection has ended, or when the tunnel is parked.
+// passRequests returns when either connection has ended, or when the tunnel is parked and another goroutine takes over.
 func (t *tunnel) passRequests() {
 	err := t.receiveAll(t.ctx)
 	if err == nil {
@@ -163,8 +167,8 @@ func (t *tunnel) passRequests() {
 
 // receiveAll passes the edge's frames to the server. It returns nil if it has parked the tunnel.
 func (t *tunnel) receiveAll(ctx context.Context) error {
-	in := getReader(t.fromEdge)
-	defer putReader(in)
+	in := getReader(&edgeReaders, t.fromEdge)
+	defer putReader(&edgeReaders, in)
 	for {
 		if _, err := in.Peek(frameStart); err != nil {
 			return err
@@ -290,20 +294,21 @@ func (w timedWriter) Write(p []byte) (int, error) {
 
 // These are the buffers of tunnels that are passing on frames.
 var (
-	readers      = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, smallHeader) }}
-	writers      = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, copyBuffer) }}
-	smallWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, smallHeader) }}
+	serverReaders = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, readBuffer) }}
+	edgeReaders   = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, smallHeader) }}
+	writers       = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, copyBuffer) }}
+	smallWriters  = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, smallHeader) }}
 )
 
-func getReader(from io.Reader) *bufio.Reader {
-	r := readers.Get().(*bufio.Reader)
+func getReader(pool *sync.Pool, from io.Reader) *bufio.Reader {
+	r := pool.Get().(*bufio.Reader)
 	r.Reset(from)
 	return r
 }
 
-func putReader(r *bufio.Reader) {
+func putReader(pool *sync.Pool, r *bufio.Reader) {
 	r.Reset(nil)
-	readers.Put(r)
+	pool.Put(r)
 }
 
 func getWriter(to io.Writer, small bool) *bufio.Writer {

@@ -28,7 +28,7 @@ func TestFramesOfAllSizesPassUnchanged(t *testing.T) {
 		s := newSite(t)
 		c := s.client(s.edge(gatewayURL))
 		var calls sync.WaitGroup
-		for i, size := range []int{0, 1, 1 << 10, smallHeader, copyBuffer - 1, copyBuffer, edgeWriteBuffer + 1, 3 << 20} {
+		for i, size := range []int{0, 1, readBuffer, smallHeader, copyBuffer - 1, copyBuffer, edgeWriteBuffer + 1, 3 << 20} {
 			for _, coding := range []protocol.Coding{protocol.JSON, protocol.Binary} {
 				req := send(make([]byte, size))
 				_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(req.Body)

@@ -24,8 +24,8 @@ type Visitor struct {
 	tracked *trackedConn
 }
 
-// AwaitInput waits until the socket of a hijacked connection has bytes or has ended. Unlike a Read, which must not run
-// at the same time, it fits into the smallest goroutine stack.
+// AwaitInput waits until the socket of a hijacked connection that has logged in has bytes, or has ended. Unlike a Read,
+// which must not run at the same time, it fits into the smallest goroutine stack.
 func (v *Visitor) AwaitInput() {
 	if c := v.tracked; c != nil && len(c.unread) == 0 {
 		c.unread = make([]byte, 256)  // enough for most TLS records of an idle client
