@@ -37,7 +37,7 @@ func TestConnectionsFollowTheMemory(t *testing.T) {
 
 func TestAGatewayGetsMoreHeadroomOnlyWithinItsHost(t *testing.T) {
 	limit := gatewayMemoryLimit(1400)
-	for live, want := range map[int64]int64{10: 100, 800: 1200, 1000: 1400, 2000: memoryLimit(100, 2000)} {
+	for live, want := range map[int64]int64{10: 100, 66: 100, 80: 148, 800: 1300, 1000: 1400, 2000: memoryLimit(100, 2000)} {
 		if got := limit(100, live); got != want {
 			t.Errorf("%d live bytes: got %d, want %d", live, got, want)
 		}

@@ -148,7 +148,8 @@ func memoryLimit(floor, live int64) int64 { return max(floor, live+min(live/2, l
 // tunnels, and their handshakes make much garbage, so it gives more headroom while the host has space for it.
 func gatewayMemoryLimit(hostCeiling int64) func(floor, live int64) int64 {
 	return func(floor, live int64) int64 {
-		return max(memoryLimit(floor, live), min(live+live/2, hostCeiling))
+		handshakes := min(2*max(live-floor/3*2, 0), floor) // nothing while the floor applies
+		return max(memoryLimit(floor, live), min(live+live/2+handshakes, hostCeiling))
 	}
 }
 

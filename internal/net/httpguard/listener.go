@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -33,14 +34,16 @@ func newQueueingListener(ctx context.Context, l net.Listener, o *Options, encryp
 	}
 	go func() {
 		defer close(q.ready)
-		sockets.Serve(ctx, l, q.enqueue)
+		sockets.ServeAdmitted(ctx, l, func(conn net.Conn) func() {
+			login := o.Logins.Enter(conn) // here, so that new connections cannot crowd handshakes out of the table's lock
+			return func() { q.enqueue(conn, login) }
+		})
 	}()
 	return q
 }
 
-func (q *queueingListener) enqueue(conn net.Conn) {
+func (q *queueingListener) enqueue(conn net.Conn, login *prelogin.Entry) {
 	defer q.table.queued.Add(-1)
-	login := q.o.Logins.Enter(conn)
 	if q.table.queued.Add(1) > maxQueued || !q.table.admits(conn) {
 		login.Leave()
 		_ = conn.Close()

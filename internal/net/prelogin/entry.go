@@ -33,7 +33,7 @@ func (e *Entry) update(change func()) {
 		return
 	}
 	e.table.mu.Lock()
-	defer e.table.mu.Unlock()
+	defer e.table.unlock()
 	if e.Pending() {
 		change()
 		e.table.grantLocked()
@@ -94,6 +94,10 @@ func (e *Entry) linkLocked(s stage) {
 func (e *Entry) unlinkLocked() {
 	e.source.byStage[e.stage]--
 	i := slices.Index(*e.list(), e)
+	if i == 0 { // as is usual for an eviction
+		(*e.list())[0], *e.list() = nil, (*e.list())[1:]
+		return
+	}
 	*e.list() = slices.Delete(*e.list(), i, i+1)
 }
 
@@ -116,7 +120,7 @@ func (e *Entry) removeLocked() {
 }
 
 func (e *Entry) evictLocked() {
-	_ = e.conn.Close()
+	e.table.evicted = append(e.table.evicted, e.conn)
 	if e.onEvict != nil {
 		e.onEvict()
 	}

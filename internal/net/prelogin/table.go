@@ -66,6 +66,7 @@ type Table struct {
 	mu      sync.Mutex
 	sources map[sourceKey]*source
 	lists   [firstFlight + 1][]*Entry // connected, waiting and in a slot; each in the order of Entry.since
+	evicted []net.Conn                // for unlock
 	timer   *time.Timer               // ends a grace period; runs only while entries wait
 }
 
@@ -89,10 +90,11 @@ func (t *Table) Enter(conn net.Conn) *Entry {
 	}
 	from := sockets.AddrPort(conn.RemoteAddr()).Addr()
 	network, _ := from.Prefix(min(from.BitLen(), 64)) // the length is valid
+	admitted := fdlimit.AdmitsClient(conn)
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.unlock()
 	keep := t.limit - 1
-	if !fdlimit.AdmitsClient(conn) { // a single free descriptor would go to whoever reconnects fastest
+	if !admitted { // a single free descriptor would go to whoever reconnects fastest
 		keep = t.lenLocked() / 2
 	}
 	for t.lenLocked() > keep {
@@ -100,6 +102,17 @@ func (t *Table) Enter(conn net.Conn) *Entry {
 	}
 	t.grantLocked()
 	return t.addLocked(sourceKey{network, sockets.AddrPort(conn.LocalAddr()).Port()}, conn)
+}
+
+// unlock releases mu, and then closes the evicted connections. Close waits for a connection's reader, and handshakes
+// that waited behind it for mu would time out.
+func (t *Table) unlock() {
+	evicted := t.evicted
+	t.evicted = nil
+	t.mu.Unlock()
+	for _, conn := range evicted {
+		_ = conn.Close()
+	}
 }
 
 func (t *Table) lenLocked() int {
@@ -117,11 +130,16 @@ func (t *Table) addLocked(key sourceKey, conn net.Conn) *Entry {
 // surplusLocked returns the entry that yields to a new one: the oldest of the largest class without a slot. If that
 // class is a queue, a slot yields instead where it can, so that new connections still get their chance in a flood.
 func (t *Table) surplusLocked() (victim *Entry) {
+	largest := 0
 	for _, list := range t.lists[:firstFlight] {
+		first := true
 		for _, e := range list {
-			if victim == nil || e.classSize() > victim.classSize() {
-				victim = e
+			// A fleet has a class for each edge. Its oldest entries have given up, and its newest are about to send.
+			size := e.classSize()
+			if size > largest || size == largest && first && e.since.Before(victim.since) {
+				victim, largest = e, size
 			}
+			first = first && size < largest
 		}
 	}
 	if victim == nil {
@@ -159,6 +177,9 @@ func (t *Table) grantLocked() {
 			if next == nil || e.source.total < next.source.total {
 				next = e
 			}
+			if next.source.total == 1 {
+				break
+			}
 		}
 		if len(t.lists[firstFlight]) >= t.slots && !t.freeSlotLocked(next) {
 			return
@@ -179,7 +200,7 @@ func (t *Table) freeSlotLocked(next *Entry) bool {
 	if left := grace - time.Since(victim.since); left > 0 {
 		t.timer = time.AfterFunc(left, func() {
 			t.mu.Lock()
-			defer t.mu.Unlock()
+			defer t.unlock()
 			t.grantLocked()
 		})
 		return false

@@ -123,3 +123,39 @@ func TestNothingIsLimitedWithoutAuthentication(t *testing.T) {
 		}
 	}
 }
+
+// A lockedSocket notes whether it was closed under its table's lock.
+type lockedSocket struct {
+	socket
+	table  *Table
+	locked bool
+}
+
+func (s *lockedSocket) Close() error {
+	s.locked = !s.table.mu.TryLock()
+	if !s.locked {
+		s.table.mu.Unlock()
+	}
+	return s.socket.Close()
+}
+
+func TestAFleetOnManyAddressesLosesItsOldestConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := newTable(1)
+		var all []*lockedSocket
+		for i := range table.limit + 1 {
+			s := &lockedSocket{socket: socket{from: netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}).String()}, table: table}
+			all = append(all, s)
+			e := table.Enter(s)
+			if i < table.limit-1 { // the last two have sent nothing yet
+				go e.AwaitSlot(t.Context(), s)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		for i, s := range all { // the first has the slot
+			if s.closed.Load() != (i == 1) || s.locked {
+				t.Errorf("connection %d: closed %v, under the lock %v", i, s.closed.Load(), s.locked)
+			}
+		}
+	})
+}
