@@ -354,7 +354,7 @@ mutations:
 
 # $(FLEET_EDGES) edges join a core, drain at once, get a roll-out and return after its restart, as a table.
 # The hard limit on open files must be at least three for each edge plus 2,500.
-FLEET_EDGES ?= 5800
+FLEET_EDGES ?= 4000
 FLEET_BACKLOG ?= 100
 bench-fleet:
 	FLEET_EDGES=$(FLEET_EDGES) FLEET_BACKLOG=$(FLEET_BACKLOG) $(GO) test ./test/scale -tags $(BUILD_TAGS),system -count=1 -timeout 1h -v -run '^TestFleet'

@@ -12,7 +12,7 @@ import (
 
 const (
 	// tunnelMemory is the bytes of the Go memory limit that a tunnel takes, with its server's connection, its part of
-	// the tables of edges, and the garbage collector's headroom. make bench-fleet measures it.
+	// the tables of edges, and the least headroom for the garbage collector. make bench-fleet shows 18 KB live.
 	tunnelMemory = 27 << 10
 	minTunnels   = 1024
 	// refusalShown is longer than the pause between an edge's attempts.

@@ -141,7 +141,7 @@ func (s *lockedSocket) Close() error {
 
 func TestAFleetOnManyAddressesLosesItsOldestConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table := newTable(1)
+		table := newTable(4)
 		var all []*lockedSocket
 		for i := range table.limit + 1 {
 			s := &lockedSocket{socket: socket{from: netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}).String()}, table: table}
@@ -152,8 +152,8 @@ func TestAFleetOnManyAddressesLosesItsOldestConnection(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		for i, s := range all { // the first has the slot
-			if s.closed.Load() != (i == 1) || s.locked {
+		for i, s := range all { // the first ones have the slots
+			if s.closed.Load() != (i == table.slots) || s.locked {
 				t.Errorf("connection %d: closed %v, under the lock %v", i, s.closed.Load(), s.locked)
 			}
 		}
