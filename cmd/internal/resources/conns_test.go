@@ -2,6 +2,7 @@ package resources
 
 import (
 	"math"
+	"runtime/debug"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -32,6 +33,14 @@ func TestConnectionsFollowTheMemory(t *testing.T) {
 		if budget.Core.Conns() != tt.want {
 			t.Errorf("%+v: got %d", tt, budget.Core.Conns())
 		}
+	}
+}
+
+func TestTunnelsLeaveTheBudgetOfGOMEMLIMIT(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(840 << 20))
+	budget, _, err := LimitMemory(Workload{Broker: true}, func(string) (string, bool) { return "840MiB", true }, noCgroupLimit, 64e9, new(atomic.Bool))
+	if err != nil || budget.Core.Conns() != 12_288 {
+		t.Errorf("got %d and %v", budget.Core.Conns(), err)
 	}
 }
 

@@ -107,7 +107,8 @@ func BeginStart(lookupEnv func(string) (string, bool)) (starting *atomic.Bool, e
 func LimitMemory(w Workload, lookupEnv func(string) (string, bool), cgroup CgroupLimit, host int64, starting *atomic.Bool) (budget Budgets, restore func(), err error) {
 	if hasGOMEMLIMIT(lookupEnv) {
 		limit := debug.SetMemoryLimit(-1)
-		return newBudgets(w, limit).limitConns(w, min(limit, ceilingOf(min(cgroup.Bytes, host)))), func() {}, nil
+		grown := max(budgetSize(limit)-budgetSize(memoryFloor(w)), 0) // tunnels cannot have that part too
+		return newBudgets(w, limit).limitConns(w, min(limit, ceilingOf(min(cgroup.Bytes, host)))-grown), func() {}, nil
 	}
 	ceiling, err := memoryCeiling(w, cgroup)
 	if err != nil {

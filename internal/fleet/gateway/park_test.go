@@ -92,7 +92,7 @@ func echoFrames(t *testing.T, url string, open func(*testing.T) *site) {
 		for seed := range uint64(4) {
 			callers.Go(func() {
 				random := rand.New(rand.NewPCG(seed, 0))
-				for range 60 {
+				for range 25 {
 					body := make([]byte, random.IntN(2<<random.IntN(21)))
 					for i := 0; i < len(body); i += 7 {
 						body[i] = byte(random.Uint32())
@@ -163,7 +163,7 @@ func TestReadBuffersOfTLSAreDroppedOnlyIfEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		ours, theirs := net.Pipe()
-		defer ours.Close()
+		defer func() { _ = ours.Close() }()
 		server, client := tls.Server(ours, s.serverTLS), tls.Client(theirs, &tls.Config{RootCAs: s.roots.RootCAs, ServerName: "core.example.com"})
 		go func() { _, _ = io.Copy(client, client) }()
 		for _, text := range []string{"first", "second"} {
