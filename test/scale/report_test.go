@@ -4,6 +4,7 @@ package scale
 
 import (
 	"fmt"
+	"log"
 	"os"
 	"strings"
 	"sync"
@@ -14,7 +15,15 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	code := harness.Main(m)
+	if len(os.Args) > 1 && os.Args[1] == workerCommand {
+		log.Fatal(serveFleetWorker())
+	}
+	run := harness.Main
+	if binary := os.Getenv("SCALE_BINARY"); binary != "" { // such as an earlier release
+		harness.UseBinary(binary)
+		run = (*testing.M).Run
+	}
+	code := run(m)
 	if testing.Verbose() {
 		results.print()
 	}
