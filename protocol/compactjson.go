@@ -122,11 +122,13 @@ func (c *Command) compactString(h []byte, from int) (text []byte, next int) {
 	for i, n := from, start; i+8 <= len(h) && n+8 <= len(out); {
 		word := binary.LittleEndian.Uint64(h[i:])
 		binary.LittleEndian.PutUint64(out[n:], word)
-		plain := bits.TrailingZeros64(specialBytes(word)) >> 3
-		i, n = i+plain, n+plain
-		if plain == 8 {
+		special := specialBytes(word)
+		if special == 0 { // the next load need not wait for this test
+			i, n = i+8, n+8
 			continue
 		}
+		plain := bits.TrailingZeros64(special) >> 3
+		i, n = i+plain, n+plain
 		if h[i] == '"' {
 			c.scratch = out[:n]
 			return out[start:n:n], i + 1

@@ -261,8 +261,11 @@ func putHost(b []byte, a netip.AddrPort, v6 bool) int {
 		binary.BigEndian.PutUint32(b[16:], uint32(a.Port()))
 		return hostV6
 	}
-	ip := a.Addr().As16()
-	copy(b[:4], ip[12:])
+	var ip [4]byte
+	if a.IsValid() {
+		ip = a.Addr().As4()
+	}
+	*(*[4]byte)(b) = ip
 	binary.BigEndian.PutUint32(b[4:], uint32(a.Port()))
 	return hostV4
 }
