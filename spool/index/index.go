@@ -166,6 +166,27 @@ func (x *Index) openLast() error {
 func (x *Index) Add(offset, ms int64, hashes []int32) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	return x.addLocked(offset, ms, hashes)
+}
+
+// AddAll is Add for the records 0 to n-1, at less cost. It passes over those without hashes, and returns
+// how many records it has completed. record must not use x.
+func (x *Index) AddAll(n int, record func(i int) (offset, ms int64, hashes []int32)) (done int, err error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for ; done < n; done++ {
+		offset, ms, hashes := record(done)
+		if len(hashes) > 0 {
+			err = x.addLocked(offset, ms, hashes)
+		}
+		if err != nil {
+			break
+		}
+	}
+	return done, err
+}
+
+func (x *Index) addLocked(offset, ms int64, hashes []int32) error {
 	g := x.o.Geometry
 	hashes = hashes[:min(len(hashes), g.Entries-1)]
 	f, err := x.roomLocked(len(hashes))

@@ -103,6 +103,46 @@ func checkAll(t testing.TB, x *index.Index, n int) {
 	}
 }
 
+func TestAddAllPassesOverRecordsWithoutHashes(t *testing.T) {
+	const records = 50 // for three files
+	x, _ := newStore(t).recovered(small, true, 0)
+	done, err := x.AddAll(2*records, func(n int) (offset, ms int64, hashes []int32) {
+		i := n / 2
+		if n%2 == 0 {
+			hashes = []int32{hash(fmt.Sprintf("u%d", i)), hash(fmt.Sprintf("k%d", i%5))}
+		}
+		return int64(n) * 50, int64(i) * 1000, hashes
+	})
+	if done != 2*records || err != nil {
+		t.Fatalf("completed %d records, error %v", done, err)
+	}
+	checkAll(t, x, records)
+}
+
+// createOnceFS fails each Create after the first.
+type createOnceFS struct {
+	segment.FS
+	created bool
+}
+
+func (f *createOnceFS) Create(name string) (segment.File, error) {
+	if f.created {
+		return nil, os.ErrPermission
+	}
+	f.created = true
+	return f.FS.Create(name)
+}
+
+func TestAddAllStopsAtTheFailedRecord(t *testing.T) {
+	s := newStore(t)
+	s.fs = &createOnceFS{FS: s.fs}
+	x, _ := s.recovered(small, true, 0)
+	done, err := x.AddAll(100, func(i int) (offset, ms int64, hashes []int32) { return int64(i), 0, []int32{1} })
+	if want := small.Entries - 1; done != want || !errors.Is(err, os.ErrPermission) {
+		t.Errorf("completed %d records with error %v, want the %d of one file", done, err, want)
+	}
+}
+
 func TestFindsAcrossFilesAndRestarts(t *testing.T) {
 	s := newStore(t)
 	x, last := s.recovered(small, true, 0)

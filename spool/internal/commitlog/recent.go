@@ -48,7 +48,7 @@ type recentRecords struct {
 	begin, end int64     // summary n of [begin, end) is ring[n%recentCapacity]
 }
 
-func (r *recentRecords) at(n int64) *Summary { return &r.ring[n%recentCapacity] }
+func (r *recentRecords) at(n int64) *Summary { return &r.ring[uint64(n)%recentCapacity] }
 
 // pushLocked returns the place for the next summary, and drops the oldest if the ring is full.
 func (r *recentRecords) pushLocked() *Summary {
@@ -110,15 +110,15 @@ func (s *SummaryReader) Read(l *Log, from, to int64) []Summary {
 	if n < r.begin || n >= r.end || r.at(n).Offset != from {
 		n = r.begin + int64(sort.Search(int(r.end-r.begin), func(i int) bool { return r.at(r.begin+int64(i)).Offset >= from }))
 	}
-	s.buf = s.buf[:0]
-	for ; n < r.end && len(s.buf) < summariesPerRead; n++ {
-		summary := r.at(n)
-		if summary.Offset != from || summary.End() > to {
-			break
-		}
-		s.buf = append(s.buf, *summary)
-		from = summary.End()
+	first := n
+	for limit := min(r.end, n+summariesPerRead); n < limit && r.at(n).Offset == from && r.at(n).End() <= to; n++ {
+		from = r.at(n).End()
 	}
-	s.next = n
+	s.buf, s.next = s.buf[:0], n
+	for first < n { // twice if the ring wraps
+		part := r.ring[first%recentCapacity:]
+		part = part[:min(int64(len(part)), n-first)]
+		s.buf, first = append(s.buf, part...), first+int64(len(part))
+	}
 	return s.buf
 }

@@ -17,6 +17,7 @@ func TestSummaryReader(t *testing.T) {
 		want       []int64 // where they begin
 	}{
 		"the oldest ones":      {1100, 1400, []int64{1100, 1200, 1300}},
+		"around the ring":      {end - 1100, end - 800, []int64{end - 1100, end - 1000, end - 900}},
 		"not whole":            {1100, 1299, []int64{1100}},
 		"forgotten":            {500, 9000, nil},
 		"in the middle of one": {1150, 9000, nil},

@@ -102,19 +102,19 @@ func (x *Index) Step() (more bool, err error) {
 func (x *Index) addSummaries(from, to int64) (next int64, err error) {
 	summaries := x.summaries.Read(x.log, from, to)
 	for i := range summaries {
-		r := &summaries[i]
-		hashes, ok := r.KeyHashes()
-		if !ok {
+		if _, ok := summaries[i].KeyHashes(); !ok {
+			summaries = summaries[:i]
 			break
 		}
-		if len(hashes) > 0 {
-			if err := x.files.Add(r.Offset, r.StoreTime, hashes); err != nil {
-				return from, err
-			}
-		}
-		from = r.End()
 	}
-	return from, nil
+	done, err := x.files.AddAll(len(summaries), func(i int) (offset, ms int64, hashes []int32) {
+		hashes, _ = summaries[i].KeyHashes()
+		return summaries[i].Offset, summaries[i].StoreTime, hashes
+	})
+	if done == 0 {
+		return from, err
+	}
+	return summaries[done-1].End(), err
 }
 
 // addRecords indexes records from the log and returns where it stopped. The dispatcher has reported any damage.
