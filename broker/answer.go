@@ -62,8 +62,7 @@ func (s *sendStream) answerAll(st *staging, w *remoting.Writer, level protocol.L
 // answerStored appends the response to a send that has reached its level.
 func (s *sendStream) answerStored(st *staging, w *remoting.Writer, o *owed, send *Send, level protocol.Level) {
 	if form := s.forms.of(o, level); form != nil {
-		stored := st.batch.Result(o.first)
-		w.Buf = form.append(w.Buf, o, stored.PhysicalOffset, stored.QueueOffset)
+		w.Buf = form.append(w.Buf, o, o.logOffset, o.queueOffset)
 		return
 	}
 	if size := o.messages() * s.idSize(); size > membudget.Allowance {

@@ -144,8 +144,9 @@ func (s *staging) request(topic string, stageAll func() error) (send *Send, err 
 	defer func() {
 		s.peak = max(s.peak, s.batch.Size())
 		if _, err = s.batch.EndGroup(err); err == nil && count > 0 {
-			s.sends = append(s.sends, Send{Topic: topic, First: before, Count: count, Copies: len(s.copies)})
+			s.sends = append(s.sends, Send{})
 			send = &s.sends[len(s.sends)-1]
+			send.Topic, send.First, send.Count, send.Copies = topic, before, count, len(s.copies)
 		}
 		if err != nil {
 			s.claims.Drop()

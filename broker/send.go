@@ -96,6 +96,8 @@ type owed struct {
 	// transaction is where the unique key of a half message is in sendBurst.transactionIDs.
 	transaction [2]int
 	mapping     *topics.Mapping // nil unless the response names a logical queue
+
+	logOffset, queueOffset int64 // of its message after the append, if count is 1
 }
 
 // Request stages one send, or rejects it at once.
@@ -145,6 +147,11 @@ func (s *sendStream) appendBurst() *staging {
 	}
 	s.staged, s.recent = nil, min(max(st.batch.Size(), s.recent/8*7), maxRecent)
 	st.append(s.conn.Context())
+	for i := range st.burst.owed { // now, because the records will have left the CPU's cache after a flush
+		if o := &st.burst.owed[i]; o.count == 1 {
+			o.logOffset, o.queueOffset = st.batch.Offsets(o.first)
+		}
+	}
 	st.forgetRequest()
 	return st
 }

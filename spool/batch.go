@@ -48,6 +48,9 @@ func (b *Batch) Record(i int) (q *Queue, size int) {
 // Result returns the outcome of appending message i.
 func (b *Batch) Result(i int) Result { return Result(b.b.Result(i)) }
 
+// Offsets returns the PhysicalOffset and the QueueOffset of Result(i), at less cost. They mean nothing unless message i was stored.
+func (b *Batch) Offsets(i int) (physical, queue int64) { return b.b.Offsets(i) }
+
 // End returns the log offset after the last stored message, for WaitDurable, or 0 if none was stored.
 func (b *Batch) End() int64 { return b.b.End() }
 

@@ -66,7 +66,12 @@ func (b *Batch) Reset() {
 // Grow allocates space for further messages whose records have the given bytes in total, and for
 // the padding that Append adds.
 func (b *Batch) Grow(messages, bytes int) {
-	b.entries, b.buf = slices.Grow(b.entries, messages), slices.Grow(b.buf, bytes+len(padding))
+	const maxDoubled = 512 << 10
+	bytes += len(padding)
+	if bytes > cap(b.buf)-len(b.buf) && cap(b.buf) <= maxDoubled {
+		bytes = max(bytes, 2*cap(b.buf)-len(b.buf)) // the runtime's steps of a quarter leave four times the garbage
+	}
+	b.entries, b.buf = slices.Grow(b.entries, messages), slices.Grow(b.buf, bytes)
 }
 
 // dropFrom removes the entries from index first on, whose records begin at byte start.
@@ -103,6 +108,12 @@ func (b *Batch) Result(i int) Result {
 	}
 	queueOffset, physicalOffset, storeTime := message.SealedFields(b.buf[e.start:e.end])
 	return Result{PhysicalOffset: physicalOffset, QueueOffset: queueOffset, StoreTimestamp: storeTime}
+}
+
+// Offsets returns the log offset and the queue offset of message i, which mean nothing unless it was stored.
+func (b *Batch) Offsets(i int) (physical, queue int64) {
+	queue, physical, _ = message.SealedFields(b.buf[b.entries[i].start:])
+	return physical, queue
 }
 
 // End returns the log offset after the last stored message, or 0 if none was stored.
