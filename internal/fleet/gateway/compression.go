@@ -7,6 +7,8 @@ import (
 	"io"
 	"sync"
 
+	"github.com/gorilla/websocket"
+
 	"github.com/sluicemq/sluice/internal/net/wsstream"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -15,15 +17,21 @@ import (
 // gatewayHistory is the bytes that a gateway keeps of what it has sent. Most responses are short and alike.
 const gatewayHistory = 1 << 10
 
-// compress puts the tunnel's stream into blocks. Until the login they are all plain, which takes no memory.
-func (t *tunnel) compress() {
-	loggedIn := func() bool { return !t.login.Pending() }
-	t.fromEdge = newInflater(t.fromEdge, loggedIn)
-	t.toEdge = &compressor{to: t.toEdge, enabled: loggedIn, deflater: wsstream.Deflater{Keep: gatewayHistory}}
+// blocksIn reports whether a tunnel's subprotocol has the blocks of package wsstream, and delta blocks among them.
+func blocksIn(ws *websocket.Conn) (blocks, deltas bool) {
+	deltas = ws.Subprotocol() == deltaSubprotocol
+	return deltas || ws.Subprotocol() == compressedSubprotocol, deltas
 }
 
-func newInflater(from io.Reader, admit func() bool) io.Reader {
-	return &wsstream.Inflater{From: bufio.NewReaderSize(from, socketBuffer), Admit: admit}
+// compress puts the tunnel's stream into blocks. Until the login they are all plain, which takes no memory.
+func (t *tunnel) compress(deltas bool) {
+	loggedIn := func() bool { return !t.login.Pending() }
+	t.fromEdge = newInflater(t.fromEdge, deltas, loggedIn)
+	t.toEdge = &compressor{to: t.toEdge, enabled: loggedIn, deflater: wsstream.Deflater{Keep: gatewayHistory, Deltas: deltas}}
+}
+
+func newInflater(from io.Reader, deltas bool, admit func() bool) io.Reader {
+	return &wsstream.Inflater{From: bufio.NewReaderSize(from, socketBuffer), Admit: admit, Deltas: deltas}
 }
 
 // A compressor turns each Write of frames into one Write of blocks. It compresses only frames that are small, and
@@ -45,12 +53,12 @@ func (c *compressor) Write(p []byte) (int, error) {
 		switch size := frameSize(next); {
 		case c.rest > 0:
 			n := min(c.rest, len(next))
-			b.add(n, false)
+			b.add(n, plain)
 			c.rest -= n
 		case len(c.length) == 0 && size > 0 && c.enabled():
 			b.addFrame(next[:size])
 		default:
-			b.add(1, false)
+			b.add(1, plain)
 			c.length = append(c.length, next[0])
 			if len(c.length) == 4 {
 				c.rest, c.length = int(binary.BigEndian.Uint32(c.length)), c.length[:0]
@@ -76,10 +84,19 @@ func frameSize(p []byte) int {
 type blockBuffer struct {
 	deflater *wsstream.Deflater
 	in, out  []byte
-	run      int  // leading bytes of in that belong to the next block
-	compress bool // that block
+	run      int    // leading bytes of in that belong to the next block
+	coding   coding // of that block
 	frame    protocol.Command
 }
+
+// A coding says how the bytes of a frame are sent.
+type coding uint8
+
+const (
+	plain coding = iota
+	deflated
+	similar // in a block of their own, which is a delta block if that pays
+)
 
 var blockBuffers = sync.Pool{New: func() any { return new(blockBuffer) }}
 
@@ -87,7 +104,7 @@ var blockBuffers = sync.Pool{New: func() any { return new(blockBuffer) }}
 // in a signature's fields, and in requests that are not a client's. A compressed batch stays out too.
 func (b *blockBuffer) addFrame(frame []byte) {
 	if b.frame.Decode(frame[4:]) != nil || !b.frame.IsResponse() && !mayPass(b.frame.RequestCode()) {
-		b.add(len(frame), false)
+		b.add(len(frame), plain)
 		return
 	}
 	header := frame[:len(frame)-len(b.frame.Body)]
@@ -95,26 +112,46 @@ func (b *blockBuffer) addFrame(frame []byte) {
 	for _, field := range [...]string{signature.AccessKey, signature.SecurityToken, signature.Signature} {
 		public, _, _ = bytes.Cut(public, []byte(field))
 	}
-	_, compressed := b.frame.Fields.Get("compression")
-	b.add(len(public), true)
-	b.add(len(header)-len(public), false)
-	b.add(len(b.frame.Body), !compressed)
+	c := b.codingOfFrame()
+	b.add(len(public), c)
+	b.add(len(header)-len(public), plain)
+	if _, compressed := b.frame.Fields.Get("compression"); compressed {
+		c = plain
+	}
+	b.add(len(b.frame.Body), c)
+	if b.coding == similar {
+		b.endBlock()
+	}
+}
+
+// codingOfFrame tries delta blocks only for forwarded messages and their acknowledgements, so that an edge's other
+// tunnels need no memory for them.
+func (b *blockBuffer) codingOfFrame() coding {
+	_, acknowledges := b.frame.Fields.Get("landed")
+	if b.deflater.Deltas && (acknowledges || !b.frame.IsResponse() && b.frame.RequestCode() == protocol.LandMessages) {
+		return similar
+	}
+	return deflated
 }
 
 // add takes the next n bytes of the input.
-func (b *blockBuffer) add(n int, compress bool) {
-	if n > 0 && (compress != b.compress || compress && b.run+n > wsstream.Window) {
+func (b *blockBuffer) add(n int, c coding) {
+	if n > 0 && (c != b.coding || c != plain && b.run+n > wsstream.Window) {
 		b.endBlock()
-		b.compress = compress
+		b.coding = c
 	}
 	b.run += n
 }
 
 func (b *blockBuffer) endBlock() {
-	if b.run > 0 && b.compress {
-		b.out = b.deflater.Append(b.out, b.in[:b.run])
-	} else if b.run > 0 {
-		b.out = wsstream.AppendPlain(b.out, b.in[:b.run])
+	switch content := b.in[:b.run]; {
+	case b.run == 0:
+	case b.coding == similar:
+		b.out = b.deflater.AppendSimilar(b.out, content)
+	case b.coding == deflated:
+		b.out = b.deflater.Append(b.out, content)
+	default:
+		b.out = b.deflater.AppendPlain(b.out, content)
 	}
 	b.in, b.run = b.in[b.run:], 0
 }

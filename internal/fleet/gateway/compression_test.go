@@ -19,7 +19,10 @@ import (
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
+	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -31,16 +34,30 @@ func reading(i int) *protocol.Command {
 	return req
 }
 
+// forwarded returns reading(i) as a sidecar sends it to a Sluice broker.
+func forwarded(i int) *protocol.Command {
+	topic := fmt.Sprintf("line-%02d", i%20)
+	m := message.Message{QueueOffset: int64(i / 20), BornTimestamp: 1790000000000 + 100*int64(i), Body: reading(i).Body}
+	m.Properties = message.AppendProperty(nil, message.PropertyUniqueKey, fmt.Sprintf("7F000001441D57C47376%08X%04X", 100*i, i))
+	body := cargo.AppendEntry(nil, &m, cargo.Fingerprint(&m))
+	req := protocol.NewRequest(protocol.LandMessages, &protocol.LandMessagesRequest{
+		OpenLandingRequest: protocol.OpenLandingRequest{Topic: topic, Edge: "plant-7", Source: "SVNRB7AAW3TECS4E/core/" + topic + "/0/0"},
+		Ticket:             185274753483700 + int64(i%20), After: m.QueueOffset, Size: int32(len(body)),
+	}, body)
+	req.Coding, req.Opaque = protocol.Binary, int32(i)
+	return req
+}
+
 // blocksOf compresses a stream in writes of a given size, and checks that it survives.
-func blocksOf(t *testing.T, stream []byte, size int) []byte {
+func blocksOf(t *testing.T, stream []byte, size int, deltas bool) []byte {
 	t.Helper()
 	var blocks bytes.Buffer
-	c := compressor{to: &blocks, enabled: always, deflater: wsstream.Deflater{Keep: wsstream.Window}}
+	c := compressor{to: &blocks, enabled: always, deflater: wsstream.Deflater{Keep: wsstream.Window, Deltas: deltas}}
 	for p := range slices.Chunk(stream, size) {
 		_, err := c.Write(p)
 		must(t, err)
 	}
-	if got, err := io.ReadAll(newInflater(bytes.NewReader(blocks.Bytes()), always)); err != nil || !bytes.Equal(got, stream) {
+	if got, err := io.ReadAll(newInflater(bytes.NewReader(blocks.Bytes()), deltas, always)); err != nil || !bytes.Equal(got, stream) {
 		t.Fatalf("the stream has changed in writes of %d bytes: %v", size, err)
 	}
 	return blocks.Bytes()
@@ -48,8 +65,12 @@ func blocksOf(t *testing.T, stream []byte, size int) []byte {
 
 func FuzzCompressor(f *testing.F) {
 	f.Add(bytes.Repeat(reading(0).AppendTo(nil), 100), uint16(10_000))
+	f.Add(bytes.Repeat(forwarded(0).AppendTo(nil), 100), uint16(10_000))
 	f.Add([]byte("\x00\x00\x00\x00\xff\xff\xff\xffrest"), uint16(5))
-	f.Fuzz(func(t *testing.T, stream []byte, size uint16) { blocksOf(t, stream, int(size)+1) })
+	f.Fuzz(func(t *testing.T, stream []byte, size uint16) {
+		blocksOf(t, stream, int(size)+1, false)
+		blocksOf(t, stream, int(size)+1, true)
+	})
 }
 
 func TestARightGuessAtACredentialIsNoShorterThanAWrongOne(t *testing.T) {
@@ -78,7 +99,7 @@ func TestARightGuessAtACredentialIsNoShorterThanAWrongOne(t *testing.T) {
 			}
 			right, wrong := stream(guess), stream(other)
 			for size := 1; size <= len(right); size++ {
-				leaks = leaks || len(blocksOf(t, right, size)) != len(blocksOf(t, wrong, size))
+				leaks = leaks || len(blocksOf(t, right, size, false)) != len(blocksOf(t, wrong, size, false))
 			}
 		}
 		if leaks != (name == "control") {
@@ -87,11 +108,56 @@ func TestARightGuessAtACredentialIsNoShorterThanAWrongOne(t *testing.T) {
 	}
 }
 
+func TestACredentialStaysOutOfDeltaBlocks(t *testing.T) {
+	for _, name := range []string{signature.AccessKey, signature.SecurityToken, signature.Signature, "SluiceSignature", "control"} {
+		var stream []byte
+		for i := range 20 {
+			req := forwarded(i)
+			req.AddField(name, "k7Qw2Zp9Xv4Lm8Rt3Yb6")
+			stream = req.AppendTo(stream)
+		}
+		blocks := blocksOf(t, stream, len(stream), true)
+		if plain := bytes.Count(blocks, []byte("k7Qw2Zp9Xv4Lm8Rt3Yb6")); (plain == 20) == (name == "control") {
+			t.Errorf("%s is plain in %d of 20 requests", name, plain)
+		}
+	}
+}
+
+// With three IP packets, two TLS records and two WebSocket frames, a reading then takes at most 240 bytes.
+func TestAReadingAndItsAcknowledgementTake32Bytes(t *testing.T) {
+	const count = 400
+	var requests, responses []byte
+	for i := range count {
+		resp := protocol.NewResponse(protocol.Success, "", &protocol.LandMessagesResponse{Landed: 1}, nil)
+		requests, responses = forwarded(i).AppendTo(requests), remoting.AppendResponse(responses, forwarded(i), resp)
+	}
+	up, down := len(blocksOf(t, requests, len(requests), true)), len(blocksOf(t, responses, len(responses), true))
+	if up > 29*count || down > 3*count {
+		t.Errorf("a request takes %d bytes, and a response %d", up/count, down/count)
+	}
+}
+
+func TestOnlyAnEdgeThatOffersDeltaBlocksUsesThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		cost := func(offered ...string) int64 {
+			conn, before := s.tunnelWith(gatewayURL, offered...), s.gateway.Stats().ReceivedBytes
+			for i := range 100 {
+				echoed(t, conn, forwarded(i))
+			}
+			return (s.gateway.Stats().ReceivedBytes - before) / 100
+		}
+		if old, deltas := cost(compressedSubprotocol, subprotocol), cost(subprotocols...); old < 45 || deltas > 35 {
+			t.Errorf("a request takes %d bytes, and %d with delta blocks", old, deltas)
+		}
+	})
+}
+
 func TestBatchesPassUnchangedAndLeaveTheHistory(t *testing.T) {
 	for _, size := range []int{wsstream.Window / 2, 100 << 10} {
 		batch := protocol.NewRequest(protocol.LandMessages, &protocol.LandMessagesRequest{Compression: "zstd"}, make([]byte, size))
 		stream := append(reading(0).AppendTo(nil), bytes.Repeat(batch.AppendTo(nil), 4)...)
-		before, after := blocksOf(t, stream, 64<<10), blocksOf(t, reading(1).AppendTo(stream), 64<<10)
+		before, after := blocksOf(t, stream, 64<<10, true), blocksOf(t, reading(1).AppendTo(stream), 64<<10, true)
 		if len(before) < 4*size || len(after)-len(before) > 40 {
 			t.Errorf("four batches of %d bytes take %d, and the next reading %d", size, len(before), len(after)-len(before))
 		}
@@ -218,13 +284,18 @@ func TestAnEdgeWithSixTunnelsTakesUnder64KBMoreAtTheGateway(t *testing.T) {
 	frames := bytes.Repeat(reading(0).AppendTo(nil), 100)
 	var blocks []byte
 	for range 16 { // allocates the shared encoders
-		blocks = blocksOf(t, frames, len(frames))
+		blocks = blocksOf(t, frames, len(frames), true)
 	}
+	frames = bytes.Repeat(forwarded(0).AppendTo(nil), 30)
+	deltas := blocksOf(t, frames, len(frames), true)
 	all := make([]tunnel, edges*tunnels)
 	before := heap()
 	for i := range all {
 		all[i].fromEdge, all[i].toEdge = bytes.NewReader(blocks), io.Discard
-		all[i].compress()
+		if i%tunnels == 0 { // the one that forwards
+			all[i].fromEdge = bytes.NewReader(deltas)
+		}
+		all[i].compress(true)
 		_, err := io.Copy(all[i].toEdge, all[i].fromEdge)
 		must(t, err)
 	}

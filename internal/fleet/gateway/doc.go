@@ -17,9 +17,14 @@ const (
 	// compressedSubprotocol carries the same stream in the blocks of package wsstream. The gateway compresses once
 	// the edge has logged in, and the edge once the gateway does.
 	compressedSubprotocol = "sluice.v2"
+	// deltaSubprotocol adds delta blocks.
+	deltaSubprotocol = "sluice.v3"
 	// targetParameter is the query parameter with anyNameServer or a broker's advertised address.
 	targetParameter = "target"
 	anyNameServer   = "namesrv"
 	// errorHeader has the cause of a rejection. It tells the gateway's responses from those of a reverse proxy.
 	errorHeader = "Sluice-Error"
 )
+
+// subprotocols are those that both ends know, the preferred one first.
+var subprotocols = []string{deltaSubprotocol, compressedSubprotocol, subprotocol}

@@ -81,7 +81,9 @@ func newSite(t *testing.T) *site {
 	s.roots.RootCAs.AddCert(pair.Leaf)
 	s.register(brokerAddr)
 	s.stopNameServer = s.serve(nameServerAddr, remoting.Table{protocol.GetBrokerClusterInfo: {Handler: s.listBrokers}})
-	s.stopBroker = s.serve(brokerAddr, remoting.Table{protocol.SendMessageV2: {Handler: echo}, protocol.UpdateBrokerConfig: {Handler: echo}})
+	s.stopBroker = s.serve(brokerAddr, remoting.Table{
+		protocol.SendMessageV2: {Handler: echo}, protocol.LandMessages: {Handler: echo}, protocol.UpdateBrokerConfig: {Handler: echo},
+	})
 	s.gateway = s.startGateway("127.0.0.1:443", s.serverTLS)
 	return s
 }

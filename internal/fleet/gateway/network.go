@@ -109,7 +109,7 @@ func dialFirst(ctx context.Context, n, start int, stagger time.Duration, dial fu
 // upgrade performs the handshakes of TLS and WebSocket. Closing the socket interrupts it.
 func (g endpoint) upgrade(socket net.Conn, query url.Values) (*websocket.Conn, error) {
 	dialer := websocket.Dialer{
-		TLSClientConfig: g.tls, Subprotocols: []string{compressedSubprotocol, subprotocol},
+		TLSClientConfig: g.tls, Subprotocols: subprotocols,
 		ReadBufferSize: socketBuffer, WriteBufferSize: edgeWriteBuffer + blockPrefixes, WriteBufferPool: &edgeWriteBuffers,
 	}
 	ws, response, err := wsstream.Upgrade(&pausingSocket{Conn: socket}, dialer, g.withQuery(query)) //nolint:bodyclose // it is in memory

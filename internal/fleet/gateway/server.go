@@ -173,7 +173,7 @@ func (s *Server) serveTunnel(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	upgrader := websocket.Upgrader{
-		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: []string{compressedSubprotocol, subprotocol},
+		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: subprotocols,
 		ReadBufferSize: socketBuffer, WriteBufferSize: copyBuffer + blockPrefixes, WriteBufferPool: &serverWriteBuffers,
 		Error: func(w http.ResponseWriter, r *http.Request, _ int, err error) {
 			s.reject(w, r, &rejection{badRequest, err})

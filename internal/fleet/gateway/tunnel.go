@@ -57,8 +57,8 @@ func newTunnel(gateway *Server, ws *websocket.Conn, server net.Conn, login *prel
 	t.edge.Counts = &gateway.bytes
 	t.fromEdge, t.toEdge = &t.edge, timedWriter{&t.edge, ws.SetWriteDeadline}
 	t.toServer = timedWriter{server, server.SetWriteDeadline}
-	if ws.Subprotocol() == compressedSubprotocol {
-		t.compress()
+	if blocks, deltas := blocksIn(ws); blocks {
+		t.compress(deltas)
 	}
 	return t
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -17,6 +18,10 @@ import (
 //	uvarint(2*length)    plain bytes, which never enter the compression context
 //	uvarint(2*length+1)  DEFLATE up to a sync flush, without its last four bytes
 //
+// A stream with delta blocks has 3*length in place of 2*length, and a third kind:
+//
+//	uvarint(3*length+2)  the output of a deltaCoder
+//
 // Window bounds both the content of a compressed block, and how far it refers back into that of earlier ones.
 const Window = 8 << 10
 
@@ -25,6 +30,21 @@ const (
 	syncMarker  = "\x00\x00\xff\xff"
 	finalBlock  = "\x01\x00\x00\xff\xff"
 )
+
+// The kinds of block.
+const (
+	plainBlock = iota
+	deflateBlock
+	deltaBlock
+)
+
+// kinds returns the factor of the length in a block's prefix.
+func kinds(deltas bool) uint64 {
+	if deltas {
+		return deltaBlock + 1
+	}
+	return deflateBlock + 1
+}
 
 // ErrBlock is the error of a compressed block that an Inflater rejects.
 var ErrBlock = errors.New("a compressed block is damaged, too large, or precedes the login")
@@ -45,13 +65,50 @@ var (
 
 // A Deflater makes the compressed blocks of one stream.
 type Deflater struct {
-	Keep    int // bytes of history, at most Window
+	Keep    int  // bytes of history, at most Window
+	Deltas  bool // the stream may have delta blocks
 	id      uint64
+	stale   bool // a delta block has bypassed the context of its encoder
 	history []byte
+	delta   *deltaEncoder // nil until a delta block is tried
 }
 
-// Append appends a compressed block with p, which has at most Window bytes.
+// Append appends a DEFLATE block with p, which has at most Window bytes.
 func (d *Deflater) Append(dst, p []byte) []byte {
+	dst = d.deflate(dst, d.history, p)
+	d.history = slide(d.history, p, d.Keep)
+	return dst
+}
+
+// AppendSimilar is Append for content that probably has the layout of an earlier block. If it does, the block is a
+// delta block, and the stream takes 1.4 KB more at each end from then on.
+func (d *Deflater) AppendSimilar(dst, p []byte) []byte {
+	if !d.Deltas || len(p) == 0 || len(p) > min(maxDelta, d.Keep/2) {
+		return d.Append(dst, p)
+	}
+	if d.delta == nil {
+		d.delta = new(deltaEncoder)
+	}
+	if d.delta.skip > 0 {
+		d.delta.skip--
+		return d.Append(dst, p)
+	}
+	d.history = slide(d.history, p, d.Keep)
+	start := len(dst)
+	dst, ok := d.delta.encode(dst, d.history, p)
+	if !ok {
+		return d.deflate(dst[:start], d.history[:len(d.history)-len(p)], p)
+	}
+	d.stale = true
+	var prefix [binary.MaxVarintLen16]byte
+	return slices.Insert(dst, start, d.appendPrefix(prefix[:0], deltaBlock, len(dst)-start)...)
+}
+
+// deflate appends a DEFLATE block with p, which follows history.
+func (d *Deflater) deflate(dst, history, p []byte) []byte {
+	if d.delta != nil {
+		d.delta.addBlock(len(p))
+	}
 	if d.id == 0 {
 		d.id = deflaters.Add(1)
 	}
@@ -61,21 +118,24 @@ func (d *Deflater) Append(dst, p []byte) []byte {
 	if e.flate == nil {
 		e.flate, _ = flate.NewWriterWindow(&e.out, Window) // the size is valid
 	}
-	if e.owner != d.id {
-		e.owner = d.id
-		e.flate.ResetDict(&e.out, d.history)
+	if e.owner != d.id || d.stale {
+		e.owner, d.stale = d.id, false
+		e.flate.ResetDict(&e.out, history)
 	}
 	e.out.Reset()
 	_, _ = e.flate.Write(p) // a Buffer does not fail
 	_ = e.flate.Flush()
-	d.history = slide(d.history, p, d.Keep)
 	block := e.out.Bytes()[:e.out.Len()-len(syncMarker)]
-	return append(binary.AppendUvarint(dst, 2*uint64(len(block))+1), block...)
+	return append(d.appendPrefix(dst, deflateBlock, len(block)), block...)
 }
 
 // AppendPlain appends a plain block with p.
-func AppendPlain(dst, p []byte) []byte {
-	return append(binary.AppendUvarint(dst, 2*uint64(len(p))), p...)
+func (d *Deflater) AppendPlain(dst, p []byte) []byte {
+	return append(d.appendPrefix(dst, plainBlock, len(p)), p...)
+}
+
+func (d *Deflater) appendPrefix(dst []byte, kind uint64, length int) []byte {
+	return binary.AppendUvarint(dst, kinds(d.Deltas)*uint64(length)+kind)
 }
 
 // slide appends p to history, and keeps the last size bytes.
@@ -91,9 +151,12 @@ func slide(history, p []byte, size int) []byte {
 // An Inflater reads the content of a stream's blocks. It takes Window bytes from the first compressed one on.
 // Each error is permanent.
 type Inflater struct {
-	From  *bufio.Reader
-	Admit func() bool // is asked before each compressed block
+	From   *bufio.Reader
+	Admit  func() bool // is asked before each compressed block
+	Deltas bool        // the stream may have delta blocks
 
+	model   *deltaModel // nil until the first of them
+	last    int         // bytes in the last compressed block
 	history []byte
 	unread  []byte // the end of history
 	plain   uint64 // bytes left of a plain block
@@ -121,8 +184,8 @@ func (f *Inflater) Read(p []byte) (n int, err error) {
 
 func (f *Inflater) nextBlock() error {
 	prefix, err := binary.ReadUvarint(f.From)
-	length := prefix / 2
-	if err != nil || prefix%2 == 0 {
+	length, kind := prefix/kinds(f.Deltas), prefix%kinds(f.Deltas)
+	if err != nil || kind == plainBlock {
 		f.plain = length
 		return err
 	}
@@ -133,6 +196,9 @@ func (f *Inflater) nextBlock() error {
 	if _, err := io.ReadFull(f.From, block); err != nil {
 		return err
 	}
+	if kind == deltaBlock {
+		return f.decodeDelta(block)
+	}
 	d := decoders.Get().(*decoder) // only now, so that a slow peer holds none
 	defer decoders.Put(d)
 	_ = d.flate.(flate.Resetter).Reset(bytes.NewReader(append(block, syncMarker+finalBlock...)), f.history) // never fails
@@ -141,7 +207,28 @@ func (f *Inflater) nextBlock() error {
 		return ErrBlock
 	}
 	f.history = slide(f.history, d.out.Bytes(), Window)
-	f.unread = f.history[len(f.history)-d.out.Len():]
+	f.last, f.unread = d.out.Len(), f.history[len(f.history)-d.out.Len():]
+	return nil
+}
+
+// blank is the content of a delta block before it is decoded.
+var blank [maxDelta]byte
+
+func (f *Inflater) decodeDelta(block []byte) error {
+	if f.model == nil {
+		f.model = new(deltaModel)
+	}
+	c := deltaCoder{rangeCoder: newRangeDecoder(block), deltaModel: f.model}
+	f.last = c.codeStart(f.last, 0, false)
+	if f.last == 0 || f.last > maxDelta {
+		return ErrBlock
+	}
+	f.history = slide(f.history, blank[:f.last], Window)
+	c.text = f.history
+	if !c.codeContent(len(c.text) - f.last) {
+		return ErrBlock
+	}
+	f.unread = c.text[len(c.text)-f.last:]
 	return nil
 }
 

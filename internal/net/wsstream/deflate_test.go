@@ -34,7 +34,7 @@ func TestInterleavedStreamsKeepTheirContent(t *testing.T) {
 		s, p := &streams[i], text[random.IntN(4*Window):][:max(Window>>random.IntN(14)-random.IntN(3), 0)]
 		s.Keep, s.want = Window>>(i%3), append(s.want, p...)
 		if random.IntN(5) == 0 {
-			s.blocks = AppendPlain(s.blocks, p)
+			s.blocks = s.AppendPlain(s.blocks, p)
 		} else {
 			s.blocks = s.Append(s.blocks, p)
 		}
@@ -65,7 +65,7 @@ func TestBadBlocksAreRejected(t *testing.T) {
 }
 
 func FuzzInflater(f *testing.F) {
-	f.Add(AppendPlain(new(Deflater).Append(nil, bytes.Repeat([]byte("reading"), 20)), []byte("plain")))
+	f.Add(new(Deflater).AppendPlain(new(Deflater).Append(nil, bytes.Repeat([]byte("reading"), 20)), []byte("plain")))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		if got, _ := inflate(input); len(got) > len(input)/2*Window {
 			t.Errorf("%d bytes have become %d", len(input), len(got))
