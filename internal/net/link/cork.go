@@ -11,6 +11,14 @@ func (l *Link) Cork() (uncork func()) {
 	}
 }
 
+// Corked returns a channel that is closed when the Link's cork ends, or nil if it has none.
+func (l *Link) Corked() <-chan struct{} {
+	if ended := l.cork.Load(); ended != nil {
+		return *ended
+	}
+	return nil
+}
+
 // Write treats collected bytes as a socket treats those in its buffer: if they fail, the next Write does.
 func (c *meteredConn) Write(p []byte) (int, error) {
 	c.mu.Lock()

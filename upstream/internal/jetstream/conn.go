@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
@@ -46,6 +47,7 @@ type natsConn struct {
 	inspection
 	reader reader
 	guests guests
+	corked corked
 
 	mu       sync.Mutex
 	acks     ackReader
@@ -67,7 +69,7 @@ const watchdogTicks = 4
 
 func newNATSConn(s *Driver, nc *nats.Conn, socket *queuedConn) (*natsConn, error) {
 	c := &natsConn{
-		s: s, nc: nc, socket: socket, inbox: s.o.InboxPrefix + "." + rand.Text()[:12] + ".", opened: time.Now(),
+		s: s, nc: nc, socket: socket, inbox: s.o.InboxPrefix + "." + inboxToken() + ".", opened: time.Now(),
 		writer: make(chan *encoder, 1), room: wake.NewSignal(), requests: map[uint64]*apiRequest{}, reads: semaphore.NewWeighted(readUnits),
 		webSocket:  strings.HasPrefix(nc.ConnectedUrl(), "ws"),
 		acks:       newAckReader(s.o.Stream, cmp.Or(s.o.Domain, nc.ConnectedDomain()), s.o.Domain != ""),
@@ -87,6 +89,13 @@ func newNATSConn(s *Driver, nc *nats.Conn, socket *queuedConn) (*natsConn, error
 		return nil, cmp.Or(context.Cause(c.alive), fmt.Errorf("cannot subscribe to acknowledgements: %w", err))
 	}
 	return c, nil
+}
+
+// inboxToken returns 60 random bits in as few characters as possible. They cross the link twice for each message.
+func inboxToken() string {
+	var random [8]byte
+	rand.Read(random[:]) // never fails
+	return base64.RawURLEncoding.EncodeToString(random[:])[:10]
 }
 
 // close ends the connection and all its flights. The first cause counts.
@@ -180,11 +189,7 @@ func (c *natsConn) publish(ctx context.Context, f *flight, i int, e *encoder, re
 	} else {
 		c.s.CountWire(size)
 	}
-	if err := c.nc.PublishMsg(m); err != nil {
-		c.close(err) // a later message must not pass this one
-		return err
-	}
-	return nil
+	return c.write(m, size)
 }
 
 // reserve marks slot i as unanswered, unless the window or the socket's queue is full.

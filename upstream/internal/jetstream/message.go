@@ -44,7 +44,7 @@ const (
 
 // subject fills in the template.
 func (s *Driver) subject(topic string, queue int) string {
-	return strings.NewReplacer("{topic}", subjectToken(topic), "{queue}", strconv.Itoa(queue)).Replace(s.o.Subject)
+	return strings.ReplaceAll(strings.ReplaceAll(s.o.Subject, "{queue}", strconv.Itoa(queue)), "{topic}", subjectToken(topic))
 }
 
 // subjectToken makes one token of a name. Topic names have no character that a
