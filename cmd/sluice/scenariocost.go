@@ -17,8 +17,9 @@ import (
 // What compression leaves of a message besides its body, fitted to the results of `make bench-edge`.
 const (
 	drainOverhead  = 12  // in a backlog's batch
-	liveOverhead   = 42  // in a request of its own, with the response
-	packetOverhead = 226 // of each write to a gateway: three packets with TLS and WebSocket
+	liveOverhead   = 56  // in a request of its own, with the response, unless that is a delta block
+	packetOverhead = 208 // of each write to a gateway: three packets with TLS and WebSocket
+	maxDeltaBody   = 40  // up to this much of a body, the request is a delta block and has only drainOverhead
 )
 
 // What a store saves of a message, because it compresses numbers better than a link does.
@@ -75,7 +76,10 @@ func (s *scenario) dailyLinkBytes() map[string]int64 {
 				continue
 			}
 			sends := f.Rate / float64(s.Store.Batch)
-			bytes += f.Rate*(s.compressedBody(&f)+drainOverhead) + sends*(liveOverhead-drainOverhead)
+			bytes += f.Rate * (s.compressedBody(&f) + drainOverhead)
+			if s.compressedBody(&f)*float64(s.Store.Batch) > maxDeltaBody {
+				bytes += sends * (liveOverhead - drainOverhead)
+			}
 			if f.Policy.Priority > 0 || f.Policy.Ack == protocol.LevelUpstream {
 				prompt += sends
 			} else {

@@ -15,8 +15,8 @@ sidecar:
 `
 	for args, want := range map[string]struct{ link, disk float64 }{ // bytes for each reading
 		"":                {370, 134},
-		"--compression=6": {285, 36},
-		"--compression=6 --set=sidecar.upstreams.core.linger=1s --set=sidecar.compress_backlog=false": {82, 322},
+		"--compression=6": {237, 36},
+		"--compression=6 --set=sidecar.upstreams.core.linger=1s --set=sidecar.compress_backlog=false": {48, 322},
 	} {
 		p := predictionOf(t, simulated(t, config, strings.Fields("--json --offline=60d --rate=default=10/s:102B "+args)...))
 		link, disk := float64(p.DailyLinkBytes["core"])/864_000, (1<<30)/float64(p.Streams[0].Held)

@@ -33,7 +33,8 @@ var edgeKinds = []struct {
 }{
 	{"Sluice", func(s *site) gateway { return s.enrolledEdge() }, (*site).fillStore},
 	{"Sluice, `linger: 1s`", func(s *site) gateway { return s.enrolledEdge("--set=sidecar.upstreams.core.linger=1s") }, nil},
-	{"Sluice to JetStream", (*site).edgeToJetStream, (*site).drainOverWebSocket},
+	{"Sluice to JetStream", (*site).edgeToJetStream, nil},
+	{"Sluice to JetStream, `wss://` and `linger: 1s`", (*site).lingeringEdgeToWebSocket, (*site).drainOverWebSocket},
 	{"NATS leaf node", (*site).flushingLeaf, (*site).compressedLeafBacklog},
 	{"mosquitto bridge", (*site).bridge, nil},
 }

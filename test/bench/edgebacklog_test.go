@@ -44,14 +44,12 @@ func (s *site) fillStore() map[costRow]float64 {
 // drainOverWebSocket fills a sidecar, and then starts its NATS server.
 func (s *site) drainOverWebSocket() map[costRow]float64 {
 	const batches = 60
-	g, next := s.sidecarWith(s.natsUpstream("wss")), sensor(offlineInterval)
+	g, next := s.sidecarWith(s.natsUpstream("wss", time.Second)), sensor(offlineInterval)
 	for n := range batches {
 		must(s.b, g.send(lineTopic(n), linesOf(next)))
 	}
 	before := s.linkBytes()
-	s.on(s.core, func() {
-		s.startNATS(s.b, "core", fmt.Sprintf("websocket {listen: %q, compression: true, %s}", s.uplink, s.natsTLS()))
-	})
+	s.startWebSocketNATS()
 	await(s.b, "the backlog", func() bool { return g.arrived() >= batches*fillBatch })
 	return map[costRow]float64{{cost: drainCost}: (s.linkBytes() - before) / (batches * fillBatch)}
 }

@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 
 	paho "github.com/eclipse/paho.mqtt.golang"
 	"github.com/nats-io/nats.go/jetstream"
@@ -107,16 +108,29 @@ func (s *site) natsTLS() string {
 }
 
 // natsUpstream returns a sidecar's keys for the core's NATS server. The short back-off only shortens the wait for a drain.
-func (s *site) natsUpstream(scheme string) string {
-	return fmt.Sprintf(`upstreams: {core: {kind: nats, url: "%s://%s", tls: {ca: %q}, stream: EDGE, create_stream: true, backoff: {min: 1s, max: 1s}}}`,
-		scheme, s.uplink, s.tls.Cert)
+func (s *site) natsUpstream(scheme string, linger time.Duration) string {
+	return fmt.Sprintf(`upstreams: {core: {kind: nats, url: "%s://%s", tls: {ca: %q}, stream: EDGE, create_stream: true, linger: %s, backoff: {min: 1s, max: 1s}}}`,
+		scheme, s.uplink, s.tls.Cert, linger)
 }
 
 func (s *site) edgeToJetStream() gateway {
 	s.on(s.core, func() {
 		s.start(s.b, s.uplink, fmt.Sprintf("listen: %q\njetstream {store_dir: data}\n%s", s.uplink, s.natsTLS()), "nats-server")
 	})
-	return s.sidecarWith(s.natsUpstream("tls"))
+	return s.sidecarWith(s.natsUpstream("tls", 0))
+}
+
+// startWebSocketNATS starts the core's NATS server with a compressing WebSocket port on the link.
+func (s *site) startWebSocketNATS() {
+	s.on(s.core, func() {
+		config := fmt.Sprintf("listen: %q\njetstream {store_dir: data}\nwebsocket {listen: %q, compression: true, %s}", freeAddress(s.b), s.uplink, s.natsTLS())
+		s.start(s.b, s.uplink, config, "nats-server")
+	})
+}
+
+func (s *site) lingeringEdgeToWebSocket() gateway {
+	s.startWebSocketNATS()
+	return s.sidecarWith(s.natsUpstream("wss", time.Second))
 }
 
 // A leafNode has a stream, and is connected to its hub. Names are short, because they cross the link with each message.

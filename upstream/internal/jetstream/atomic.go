@@ -86,6 +86,9 @@ func (p *publication) publishAtomically(ms []message.Message, from int) error {
 // batchEnd returns the end of the longest run of at most limit messages that can form a batch with
 // ms[from]. Messages that are sent again do not share a batch with new ones.
 func (p *publication) batchEnd(ms []message.Message, from, limit int) (int, error) {
+	if from == len(ms)-1 {
+		return len(ms), nil
+	}
 	e, err := p.c.takeEncoder(p.ctx)
 	if err != nil {
 		return 0, err

@@ -113,10 +113,11 @@ func (o Options) withDefaults() (Options, error) {
 // its duplicate window. docs/guarantees.md describes the ids, the order modes and the loss detection.
 type Driver struct {
 	*forward.Core
-	o      Options
-	logger *slog.Logger
-	link   *link.Link
-	meter  *link.Meter
+	o           Options
+	destination string
+	logger      *slog.Logger
+	link        *link.Link
+	meter       *link.Meter
 
 	conn       atomic.Pointer[natsConn]     // nil while there is none
 	socket     atomic.Pointer[queuedConn]   // the last one that Serve dialled
@@ -145,7 +146,7 @@ func New(o Options) (*Driver, error) {
 		return nil, fmt.Errorf("nats upstream: %w", err)
 	}
 	o.TLS = link.Resuming(o.TLS)
-	s := &Driver{o: o, logger: o.Logger, link: link.Wrap(o.Network, hostsOf(o.URL)), meter: link.NewMeter(o.AckTimeout)}
+	s := &Driver{o: o, destination: o.destination(), logger: o.Logger, link: link.Wrap(o.Network, hostsOf(o.URL)), meter: link.NewMeter(o.AckTimeout)}
 	s.Core = forward.New(s, o.Logger)
 	s.UseSettings(s.Destination())
 	s.sources.active = map[forward.Source]*natsSource{}
@@ -267,8 +268,10 @@ func (s *Driver) Domain() string { return s.o.Domain }
 
 // Destination returns a text that is equal for two senders with the same servers, domain, stream
 // and subject template. It contains no credentials and does not depend on the order of the servers.
-func (s *Driver) Destination() string {
-	servers := strings.Split(withoutUsers(s.o.URL), ",")
+func (s *Driver) Destination() string { return s.destination }
+
+func (o *Options) destination() string {
+	servers := strings.Split(withoutUsers(o.URL), ",")
 	for i, server := range servers {
 		if _, host, ok := strings.Cut(server, "://"); ok {
 			server = host
@@ -276,5 +279,5 @@ func (s *Driver) Destination() string {
 		servers[i] = strings.ToLower(strings.Trim(server, " /"))
 	}
 	slices.Sort(servers)
-	return fmt.Sprintf("nats %s domain=%s stream=%s subject=%s", strings.Join(slices.Compact(servers), ","), s.o.Domain, s.o.Stream, s.o.Subject)
+	return fmt.Sprintf("nats %s domain=%s stream=%s subject=%s", strings.Join(slices.Compact(servers), ","), o.Domain, o.Stream, o.Subject)
 }
