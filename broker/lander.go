@@ -86,6 +86,7 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 	}
 	claim.MaxBody = int32(min(l.maxMessage, math.MaxInt32))
 	resp := protocol.NewResponse(protocol.Success, "", &claim, nil)
+	resp.AddField(protocol.FieldDerives, "1")
 	if given && claim.Next == 0 { // a wiped broker is in no route, and must not pass for another one at its address
 		resp.AddField("bname", l.brokerName)
 	}

@@ -17,6 +17,10 @@ func (h *OpenLandingRequest) bind(b *binder) {
 // a change of the edge id or the user, the response describes that one, and has no ticket.
 const FieldFormerCursor = "cursor"
 
+// FieldDerives is an optional field of the response to OpenLanding. It says that the broker accepts the entries of
+// cargo.AppendDerivedEntry. Any other broker rejects them as malformed.
+const FieldDerives = "derives"
+
 // OpenLandingResponse is its answer. All that it says has landed is durable.
 type OpenLandingResponse struct {
 	Store       string // another one when the broker has lost its cursors

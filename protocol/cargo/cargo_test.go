@@ -2,7 +2,9 @@ package cargo
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"runtime/debug"
 	"testing"
 
@@ -15,15 +17,69 @@ func sample() []byte {
 	return AppendEntry(AppendEntry(nil, &m, -5), &message.Message{QueueOffset: 9}, 0)
 }
 
+// stored returns a message as a spool has it.
+func stored() message.Message {
+	return message.Message{
+		Topic: "t", QueueOffset: 7, BornTimestamp: 1790000000000, StoreTimestamp: 1790000000003, SysFlag: message.MultiTags, CopyID: 1<<63 + 5,
+		Body: []byte("a reading"), Properties: message.AppendProperty(nil, message.PropertyUniqueKey, "7F000001441D57C47376107D7EF101F1"),
+		BodyCRC: crc32.ChecksumIEEE([]byte("a reading")) & 0x7FFFFFFF,
+	}
+}
+
+func TestADerivedEntryHasTheFingerprintOfTheStoredMessage(t *testing.T) {
+	for name, c := range map[string]struct {
+		stored, forwarded func(*message.Message)
+		derived           bool
+	}{
+		"unchanged":      {derived: true},
+		"longest lag":    {stored: func(m *message.Message) { m.StoreTimestamp = m.BornTimestamp + maxLag }, derived: true},
+		"longer lag":     {stored: func(m *message.Message) { m.StoreTimestamp = m.BornTimestamp + maxLag + 1 }},
+		"born later":     {stored: func(m *message.Message) { m.StoreTimestamp = m.BornTimestamp - 1 }},
+		"corrected time": {forwarded: func(m *message.Message) { m.BornShift = -2 }},
+		"other body":     {forwarded: func(m *message.Message) { m.Body = []byte("rewritten") }},
+		"other key":      {forwarded: func(m *message.Message) { m.Properties = nil }},
+	} {
+		m := stored()
+		if c.stored != nil {
+			c.stored(&m)
+		}
+		want := Fingerprint(&m)
+		if c.forwarded != nil {
+			c.forwarded(&m)
+		}
+		var got message.Message
+		entry, explicit := AppendDerivedEntry(sample(), &m, want)[len(sample()):], AppendEntry(nil, &m, want)
+		fingerprint, _, err := NextEntry(entry, &got)
+		if err != nil || !bytes.Equal(AppendEntry(nil, &got, fingerprint), explicit) || bytes.Equal(entry, explicit) == c.derived {
+			t.Errorf("%s: %x is read as %+v with %x: %v", name, entry, got, fingerprint, err)
+		}
+	}
+}
+
+// Both ends compute it, and cursors store it.
+func TestTheFingerprintIsFixed(t *testing.T) {
+	if got := Fingerprint(new(stored())); got != -1284323129787413532 {
+		t.Errorf("got %d", got)
+	}
+}
+
 // FuzzEntries: what is read is written as the same bytes.
 func FuzzEntries(f *testing.F) {
 	f.Add(sample())
 	f.Add(sample()[:50])
+	f.Add(AppendDerivedEntry(nil, new(stored()), Fingerprint(new(stored()))))
 	f.Add(bytes.Repeat([]byte{0xFF}, EntryBytes))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var m message.Message
 		fingerprint, rest, err := NextEntry(body, &m)
-		if err == nil && !bytes.Equal(append(AppendEntry(nil, &m, fingerprint), rest...), body) {
+		if err != nil {
+			return
+		}
+		write := AppendEntry
+		if word := binary.BigEndian.Uint32(body[28:]); word&derived != 0 {
+			write, m.CopyID, m.StoreTimestamp = AppendDerivedEntry, binary.BigEndian.Uint64(body[8:]), m.BornTimestamp+int64(word>>lagShift&maxLag)
+		}
+		if !bytes.Equal(append(write(nil, &m, fingerprint), rest...), body) {
 			t.Errorf("read as %+v", m)
 		}
 	})

@@ -6,6 +6,7 @@ package cargo
 import (
 	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"math"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -15,6 +16,14 @@ import (
 //
 //	sequence 8, fingerprint 8, born time 8, flag 4, sysFlag 4,
 //	body length 4, properties length 4, body, properties
+//
+// If sysFlag has the bit derived, the receiver computes the fingerprint. Its field then holds the message's CopyID,
+// and the 15 bits below derived hold the store time minus the born time.
+const (
+	derived  = 1 << 31
+	lagShift = 16
+	maxLag   = 1<<15 - 1
+)
 
 // EntryBytes is what an entry adds to body and properties.
 const EntryBytes = 40
@@ -45,13 +54,39 @@ func AppendEntry(dst []byte, m *message.Message, fingerprint int64) []byte {
 	return append(append(dst, m.Body...), m.Properties...)
 }
 
+// AppendDerivedEntry is AppendEntry for a receiver that has stated protocol.FieldDerives. If the fingerprint follows
+// from the entry, it sends what else goes into it. Unlike the fingerprint, that compresses.
+func AppendDerivedEntry(dst []byte, m *message.Message, fingerprint int64) []byte {
+	born := m.CorrectedBornTime()
+	lag := m.StoreTimestamp - born
+	if lag < 0 || lag > maxLag || deriveFingerprint(m, m.CopyID, born, lag) != fingerprint {
+		return AppendEntry(dst, m, fingerprint)
+	}
+	start := len(dst)
+	dst = AppendEntry(dst, m, int64(m.CopyID))
+	binary.BigEndian.PutUint32(dst[start+28:], derived|uint32(lag)<<lagShift|uint32(m.SysFlag&Flags))
+	return dst
+}
+
+// deriveFingerprint returns the Fingerprint of a stored message with the body and properties of m.
+func deriveFingerprint(m *message.Message, copyID uint64, born, lag int64) int64 {
+	return Fingerprint(&message.Message{
+		Properties: m.Properties, CopyID: copyID, BornTimestamp: born, StoreTimestamp: born + lag,
+		BodyCRC: crc32.ChecksumIEEE(m.Body) & math.MaxInt32,
+	})
+}
+
 // NextEntry makes m of the first entry of body, which it then aliases, and returns what follows.
 func NextEntry(body []byte, m *message.Message) (fingerprint int64, rest []byte, err error) {
 	if len(body) < EntryBytes {
 		return 0, nil, ErrMalformed
 	}
 	be := binary.BigEndian
-	sequence, flags := be.Uint64(body), message.SysFlag(be.Uint32(body[28:]))
+	sequence, word := be.Uint64(body), be.Uint32(body[28:])
+	flags := message.SysFlag(word)
+	if word&derived != 0 {
+		flags &= 1<<lagShift - 1
+	}
 	props := EntryBytes + int64(be.Uint32(body[32:]))
 	end := props + int64(be.Uint32(body[36:]))
 	if end > int64(len(body)) || sequence >= math.MaxInt64 || flags&^Flags != 0 {
@@ -60,6 +95,9 @@ func NextEntry(body []byte, m *message.Message) (fingerprint int64, rest []byte,
 	*m = message.Message{
 		QueueOffset: int64(sequence), BornTimestamp: int64(be.Uint64(body[16:])), Flag: int32(be.Uint32(body[24:])),
 		SysFlag: flags, Body: body[EntryBytes:props:props], Properties: body[props:end:end],
+	}
+	if word&derived != 0 {
+		return deriveFingerprint(m, be.Uint64(body[8:]), m.BornTimestamp, int64(word>>lagShift&maxLag)), body[end:], nil
 	}
 	return int64(be.Uint64(body[8:])), body[end:], nil
 }

@@ -213,7 +213,7 @@ func (s *site) restart() {
 func (s *site) put(words string) {
 	var b spool.Batch
 	for word := range strings.FieldsSeq(words) {
-		m := message.Message{Body: []byte(word)}
+		m := message.Message{Body: []byte(word), BornTimestamp: time.Now().UnixMilli()}
 		m.SetProperty(message.PropertyUniqueKey, upstream.NewEpoch())
 		_, err := b.Add(s.spool.Queue(orders.Topic, 0), &m)
 		must(s.t, err)

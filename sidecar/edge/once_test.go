@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -417,4 +418,39 @@ func testResolveForgetsTheRoute(t *testing.T) {
 	s.sender.Reset(upstream.Resolve)
 	s.send(1, 2)
 	b.has("b")
+}
+
+func TestFingerprintsAreSentAgainToABrokerThatWasDowngraded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, c := pair(t)
+		s.put("a b c")
+		var old atomic.Bool
+		var derived atomic.Int32
+		c.meddle(protocol.OpenLanding, func(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+			resp, err := c.pass(req)
+			if err == nil && old.Load() {
+				resp.Fields = slices.DeleteFunc(resp.Fields, func(f protocol.Field) bool { return string(f.Key) == protocol.FieldDerives })
+			}
+			return resp, err
+		})
+		c.meddle(protocol.LandMessages, func(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+			const sysFlagAt = 28
+			if req.Body[sysFlagAt] != 0 {
+				derived.Add(1)
+				if old.Load() {
+					return protocol.NewResponse(protocol.InvalidParameter, "malformed", &protocol.LandMessagesResponse{}, nil), nil
+				}
+			}
+			return c.pass(req)
+		})
+		s.send(0, 1)
+		old.Store(true)
+		s.send(1, 2)
+		s.send(2, 3)
+		c.has("a b c")
+		s.reports()
+		if derived.Load() != 2 {
+			t.Errorf("%d requests had no fingerprint, want the first two", derived.Load())
+		}
+	})
 }

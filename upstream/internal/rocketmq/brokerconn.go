@@ -29,6 +29,7 @@ type brokerConn struct {
 	identity      atomic.Pointer[storeOwner] // as last stated with a cursor
 	silent        atomic.Bool                // the last request for a cursor got no response
 	maxBody       atomic.Int32               // largest message body that it accepts, in bytes; 0 if unknown
+	derives       atomic.Bool                // see protocol.FieldDerives
 	apache        atomic.Bool                // the response that rejected the request code came from Java
 	losses        atomic.Uint64              // found in queues that take plain sends
 }

@@ -27,6 +27,8 @@ func (c *brokerConn) openCursor(ctx context.Context, n *forward.Note, topic, for
 	}
 	if err == nil {
 		c.maxBody.Store(cursor.MaxBody)
+		_, derives := resp.Fields.Get(protocol.FieldDerives)
+		c.derives.Store(derives)
 		if name, stated := resp.Fields.Get("bname"); stated {
 			c.identity.Store(&storeOwner{cursor.Store, string(name)})
 		}

@@ -16,14 +16,18 @@ type frame struct {
 	delayed []byte // its properties with the remaining delay
 }
 
-// load returns the body of a landing request, and describes it in h.
-func (f *frame) load(h *protocol.LandMessagesRequest, ms []message.Message, c forward.Compression) []byte {
+// load returns the body of a landing request, and describes it in h. With derive, the broker computes the fingerprints.
+func (f *frame) load(h *protocol.LandMessagesRequest, ms []message.Message, c forward.Compression, derive bool) []byte {
 	f.entries = f.entries[:0]
 	for i := range ms {
 		m := ms[i]
 		f.forward(&m)
 		m.Properties = f.props
-		f.entries = cargo.AppendEntry(f.entries, &m, cargo.Fingerprint(&ms[i]))
+		if derive {
+			f.entries = cargo.AppendDerivedEntry(f.entries, &m, cargo.Fingerprint(&ms[i]))
+		} else {
+			f.entries = cargo.AppendEntry(f.entries, &m, cargo.Fingerprint(&ms[i]))
+		}
 	}
 	h.Compression, h.Size = "", int32(len(f.entries))
 	if c.Shrink(&f.packed, f.entries) == nil {

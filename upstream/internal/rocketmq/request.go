@@ -63,7 +63,8 @@ func (r *request) Send() (n int, err error) {
 	f := r.s.takeFrame()
 	defer r.s.putFrame(f)
 	h := protocol.LandMessagesRequest{OpenLandingRequest: r.s.cursorName(&st.Note, r.topic), QueueID: r.target.QueueID, Ticket: st.Ticket, After: st.Next}
-	body := f.load(&h, r.rest[:n], compression)
+	derive := size <= smallBatch && r.conn.derives.Load() // it costs both ends a checksum, which a backlog is spared
+	body := f.load(&h, r.rest[:n], compression, derive)
 	r.t.WireBytes += frameBytes + len(body)
 	replied := r.conn.start(r.ctx, protocol.NewRequest(protocol.LandMessages, &h, body))
 	r.replied, r.slots, st.Next = replied, r.slots[:n], r.rest[n-1].QueueOffset+1
