@@ -208,7 +208,7 @@ func (s *Server) serveTunnel(ctx context.Context, w http.ResponseWriter, r *http
 	}
 	stop()
 	upgrader := websocket.Upgrader{
-		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: []string{compressedSubprotocol, subprotocol},
+		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: subprotocols,
 		WriteBufferSize: copyBuffer + blockPrefixes, WriteBufferPool: &serverWriteBuffers,
 		Error: func(w http.ResponseWriter, r *http.Request, _ int, err error) {
 			s.reject(w, r, &rejection{badRequest, err})

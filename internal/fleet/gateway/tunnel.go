@@ -67,8 +67,8 @@ func (t *tunnel) start(ws *websocket.Conn) {
 	t.edge, t.socket = wsstream.Stream{WS: ws, Counts: &t.gateway.bytes}, socketOf(ws)
 	t.fromEdge, t.toEdge = &t.edge, timedWriter{&t.edge, ws.SetWriteDeadline}
 	t.toServer = timedWriter{t.server, t.server.SetWriteDeadline}
-	if ws.Subprotocol() == compressedSubprotocol {
-		t.compress()
+	if blocks, deltas := blocksIn(ws); blocks {
+		t.compress(deltas)
 	}
 	t.login.OnEvict(t.cancel)
 	context.AfterFunc(t.ctx, t.close)
