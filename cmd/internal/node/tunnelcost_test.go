@@ -20,7 +20,7 @@ func TestASingleReadingIsCompressedByItsTunnel(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		sent := edge.Sidecar().Status().Upstreams[0].Sender
-		if each := sent.WireBytes / count; sent.Stored != count || each < 20 || each > 90 {
+		if each := sent.WireBytes / count; sent.Stored != count || each < 10 || each > 40 {
 			t.Errorf("%d readings have taken %d bytes each", sent.Stored, each)
 		}
 	})
