@@ -21,6 +21,7 @@ var (
 		Fix: "Free disk space or let the backlog drain. If the disk has room, raise store.max_bytes. Never delete files of the store."}
 	storeUnwritable = health.Kind{Code: "store-unwritable", Severity: health.Refusing,
 		Fix: "Check the disk and its mount with dmesg. Sends resume when a test write succeeds."}
+	storeClosed = health.Kind{Code: "store-closed", Severity: health.Refusing, Fix: "The role is stopping. Start it again to accept messages."}
 	storeBroken = health.Kind{Code: "store-broken", Severity: health.Stuck, Fix: "Check the disk. Put back or mount the data directory if it is gone, or an empty store begins. Then restart."}
 	diskSlow    = health.Kind{Code: "disk-slow", Severity: health.Refusing, Fix: "Check the disk and what else uses it. Sends resume when it responds."}
 	diskHung    = health.Kind{Code: "disk-hung", Severity: health.Stuck, Fix: "Check the disk, then restart."}
@@ -103,6 +104,8 @@ func refusal(st spool.Stats) (found health.List) {
 		found.Addf(masterWaiting, "", "%v", err)
 	case errors.Is(err, spool.ErrStalled):
 		found.Addf(diskSlow, "", "%v", err)
+	case errors.Is(err, spool.ErrClosed):
+		found.Addf(storeClosed, "", "%v", err)
 	case err != nil:
 		found.Addf(storeUnwritable, "", "%v", err)
 	case st.Busy >= slowDisk:

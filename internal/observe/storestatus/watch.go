@@ -73,9 +73,11 @@ func (w *Watch) Report() *Report {
 		r.Replication = new(w.from.Replication())
 	}
 	serving := w.from.Serving == nil || w.from.Serving()
+	// A master's spool stops before its service does, and st may be older than a role change that has ended since.
+	changingRole := r.Replication != nil && (errors.Is(st.Refusing, spool.ErrClosed) || errors.Is(st.Refusing, spool.ErrFollower))
 	switch {
 	case len(found) > 0: // being stuck explains why it accepts nothing
-	case serving:
+	case serving && !changingRole:
 		found = refusal(st)
 	default:
 		found = health.List{notServingProblem(r.Replication)}
