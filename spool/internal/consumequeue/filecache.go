@@ -11,9 +11,8 @@ import (
 	"strconv"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
+	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -206,8 +205,8 @@ func (c *fileCache) takeDirty() (files map[fileKey]struct{}, dirs map[string]str
 
 // sync makes the result of takeDirty durable. After a failure, all of it is dirty again.
 func (c *fileCache) sync(files map[fileKey]struct{}, dirs map[string]struct{}) error {
-	failed, err := syncAll(files, c.limit, c.syncFile)
-	_, dirErr := syncAll(dirs, c.limit, c.fs.SyncDir)
+	failed, err := storedir.SyncAll(files, c.limit, c.syncFile)
+	_, dirErr := storedir.SyncAll(dirs, c.limit, c.fs.SyncDir)
 	if err = errors.Join(err, dirErr); err == nil {
 		return nil
 	}
@@ -223,29 +222,6 @@ func (c *fileCache) sync(files map[fileKey]struct{}, dirs map[string]struct{}) e
 		c.suspect[k] = struct{}{}
 	}
 	return err
-}
-
-// parallelSyncs is the number of concurrent syncs, which the file system merges into one journal commit.
-const parallelSyncs = 32
-
-// syncAll calls syncOne for each key and returns the keys that failed. A deleted file is no failure.
-func syncAll[K comparable](keys map[K]struct{}, openFiles int, syncOne func(K) error) (failed []K, err error) {
-	var mu sync.Mutex
-	var errs []error
-	var g errgroup.Group
-	g.SetLimit(min(parallelSyncs, 1+openFiles/4, 1+len(keys)/(2*parallelSyncs))) // few files are not worth the threads
-	for k := range keys {
-		g.Go(func() error {
-			if err := syncOne(k); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				mu.Lock()
-				errs, failed = append(errs, err), append(failed, k)
-				mu.Unlock()
-			}
-			return nil
-		})
-	}
-	_ = g.Wait() // the functions return nil
-	return failed, errors.Join(errs...)
 }
 
 // rewriteSuspects writes the suspect files again, so that the next sync must store them. No other write may run.

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -107,14 +108,20 @@ func (d *Dir) restoreHoles() error {
 	}
 	var list holeList
 	_ = segment.DecodeState(text, &list) // a torn list has cut nothing
+	extended := make(map[string]struct{}, len(list.Holes))
 	for _, h := range list.Holes {
 		info, err := d.FS.Stat(d.Path(h.File))
 		if err != nil || !filepath.IsLocal(h.File) || h.To < h.From || info.Size() != h.From && info.Size() != h.To {
 			continue
 		}
-		if err := d.withFile(h.File, func(f segment.File) error { return errors.Join(f.Truncate(h.To), f.Sync()) }); err != nil {
+		if err := d.withFile(h.File, func(f segment.File) error { return f.Truncate(h.To) }); err != nil {
 			return fmt.Errorf("cannot restore the length of %s: %w", h.File, err)
 		}
+		extended[h.File] = struct{}{}
+	}
+	// A store can have thousands of queue files. A sync after each would wait for as many journal commits.
+	if _, err := SyncAll(extended, fdlimit.QueueFiles(), func(name string) error { return d.withFile(name, segment.File.Sync) }); err != nil {
+		return fmt.Errorf("cannot sync the files whose lengths were restored: %w", err)
 	}
 	return d.FS.RemoveAll(d.Path(holesFile))
 }
