@@ -79,13 +79,13 @@ type backoff struct {
 }
 
 // after returns the pause that follows a try, none when it succeeded. The first failure
-// of a row is logged.
+// of a row is logged, unless the spool is stopping: the next start or the next master delivers then.
 func (b *backoff) after(err error, what string, args ...any) time.Duration {
 	if err == nil {
 		b.failures = 0
 		return 0
 	}
-	if b.failures == 0 {
+	if b.failures == 0 && !errors.Is(err, spool.ErrClosed) {
 		b.o.Logger.Error(what, append(args, "err", err)...)
 	}
 	b.failures++
