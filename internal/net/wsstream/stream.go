@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 
 	"github.com/gorilla/websocket"
@@ -59,6 +60,10 @@ func Upgrade(socket net.Conn, dialer websocket.Dialer, url string) (*websocket.C
 	dialer.NetDial = func(_, _ string) (net.Conn, error) { return limited, nil }
 	ws, response, err := dialer.Dial(url, http.Header{"User-Agent": {""}}) // the empty value leaves out Go's default header
 	limited.done = true
+	// When TLS offers a protocol of its own, the library blames that for every failure to read the response.
+	if cause := errors.Unwrap(err); cause != nil && strings.HasPrefix(err.Error(), "websocket: protocol ") {
+		err = cause
+	}
 	return ws, response, err
 }
 
