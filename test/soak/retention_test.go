@@ -64,11 +64,15 @@ func (at *site) commitLaggard() error {
 		return err
 	}
 	for _, q := range queues {
-		offset := position[ledger.Queue{Topic: readings, Number: q.QueueID}]
-		if _, err := at.sdk.Pull(ctx, client.PullRequest{Queue: q, Group: laggingGroup, Offset: offset, Max: 1}); err != nil { // creates the group
+		queue := ledger.Queue{Topic: readings, Number: q.QueueID}
+		result, err := at.sdk.Pull(ctx, client.PullRequest{Queue: q, Group: laggingGroup, Offset: position[queue], Max: 1}) // creates the group
+		if err != nil {
 			return err
 		}
-		if err := at.sdk.CommitOffset(ctx, laggingGroup, q, offset); err != nil {
+		if result.Status == client.PullNoMatched { // the records of delayed readings that wait, which no consumer gets
+			position[queue] = result.Next
+		}
+		if err := at.sdk.CommitOffset(ctx, laggingGroup, q, position[queue]); err != nil {
 			return err
 		}
 	}
