@@ -24,6 +24,7 @@ type Core struct {
 	settings string                 // see UseSettings
 	closed   atomic.Bool            // the peer has closed a connection at a message since the last acknowledgement
 	closer   atomic.Pointer[trials] // the last ones that have shown a refusal
+	series   atomic.Pointer[series] // the current one; nil after a trial that has ended in another way
 	replays  atomic.Uint64          // counts acknowledgements of dead letters
 
 	refusingSince atomic.Pointer[time.Time] // the receiver has refused every request since then; nil if not the last one

@@ -202,6 +202,7 @@ func (t *Transfer) exonerate(offset int64) {
 		t.core.throttled.Store(new(time.Now()))
 	}
 	if s.trials.offset == offset && s.trials.closes > 0 {
+		t.core.series.Store(nil)
 		t.recordPass(failure{code: codeClosed, count: s.trials.closes, at: time.Now()})
 	}
 	if f, ok := s.failed[offset]; ok {

@@ -179,6 +179,7 @@ func (t *Transfer) judge(err error) error {
 	if closed, ok := errors.AsType[*ClosedError](err); ok {
 		err = t.judgeClose(closed)
 	} else if s := t.State.search; s != nil && !errors.As(err, new(*StaleError)) { // the last close may have been an outage
+		t.core.series.CompareAndSwap(s.trials.series, nil)
 		s.trials = trials{offset: s.trials.offset, extra: s.trials.extra}
 	}
 	if refusal, ok := errors.AsType[*SuspectError](err); ok {

@@ -254,7 +254,7 @@ func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error
 	end = s.limit(ms)
 	t.Trial = s != nil && end == 1 && ms[0].QueueOffset < min(s.to, s.closedTo)
 	if t.Trial {
-		t.Idle = s.trials.begin(ms[0].QueueOffset, len(ms[0].Body))
+		t.Idle = s.trials.begin(ms[0].QueueOffset, len(ms[0].Body), t.core.closer.Load())
 	} else if end == 1 {
 		end = t.sharedRepeat(r.slots)
 		t.sharing = end > 1

@@ -54,16 +54,31 @@ type trials struct {
 	closes, extra  int
 	reaction, idle time.Duration // idle is that of the next trial
 	completed      time.Time
+	series         *series // that the next trial counts for, or nil
 }
 
 // begin returns the idle time of a message's next trial. The caller may have dropped that of the last one.
-func (r *trials) begin(offset int64, size int) time.Duration {
+// known is Core.closer.
+func (r *trials) begin(offset int64, size int, known *trials) time.Duration {
 	if r.offset != offset {
 		*r = trials{offset: offset}
 	}
-	r.size = size
+	if r.size = size; known.explains(size, r.reaction) {
+		r.idle, r.series = 0, nil
+	}
 	return r.idle
 }
+
+// recent reports whether trials have just shown a refusal. r may be nil.
+func (r *trials) recent() bool { return r != nil && time.Since(r.completed) < evidenceAge }
+
+// explains reports whether that refusal is the likely cause of a close at another message. r may be nil.
+func (r *trials) explains(size int, after time.Duration) bool {
+	return r.recent() && after <= 2*r.reaction && size >= r.size/2
+}
+
+// idleTime returns that of the nth trial after the first.
+func (r *trials) idleTime(n int) time.Duration { return 3 * time.Duration(n) * r.reaction }
 
 // judgeClose returns a *SuspectError if the server closes the connection at the message, and wraps ErrRestart if a trial should follow
 // at once. At a server that has just been found to refuse in this way, two trials without a wait are enough, except for a
@@ -71,7 +86,7 @@ func (r *trials) begin(offset int64, size int) time.Duration {
 func (t *Transfer) judgeClose(e *ClosedError) error {
 	s, known := t.State.searching(), t.core.closer.Load()
 	r, after := &s.trials, max(e.After, minReaction)
-	closes := known != nil && time.Since(known.completed) < evidenceAge
+	closes := known.recent()
 	again := fmt.Errorf("%w: %w", ErrNextTrial, e.Err)
 	if !t.Trial {
 		repeated := t.afterClose || t.slots[t.result.Accepted].Offset < s.closedTo
@@ -94,19 +109,20 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 	}
 	r.reaction = cmp.Or(r.reaction, after)
 	r.closes++
-	r.idle = 3 * time.Duration(r.closes) * r.reaction
+	r.idle = r.idleTime(r.closes)
 	switch {
 	case !e.Tried || after > min(2*r.reaction, maxReaction) || after < r.reaction/2:
 		*r = trials{offset: r.offset, extra: min(r.extra+min(r.closes-1, 1), maxExtraTrials)}
+		t.core.series.Store(nil)
 		return e.Err
-	case closes && after <= 2*known.reaction && r.size >= known.size/2:
+	case known.explains(r.size, after):
 		if r.closes == 1 {
 			r.idle = 0
 			return again
 		}
 	case r.closes == 1 && r.extra > 0:
 		return e.Err
-	case r.closes < closingTrials+r.extra:
+	case r.closes < closingTrials+r.extra && !t.core.shareTrials(r):
 		return again
 	default:
 		t.core.closer.Store(&trials{size: r.size, reaction: r.reaction, completed: time.Now()})
