@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -67,6 +68,10 @@ func (b *BrokerSource) forwarding() (r *status.Report) {
 	b.use(func(part serving.Broker) {
 		if part.Router != nil {
 			r = part.Router.Status()
+		}
+		// The routes stop with the spool. Only the broker's own report can tell a role change from a stop.
+		if r != nil && errors.Is(part.Spool.Writable(), spool.ErrClosed) {
+			r = nil
 		}
 	})
 	return r
