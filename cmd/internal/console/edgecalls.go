@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -49,7 +50,8 @@ func (e *remoteEdge) call(ctx context.Context, method, path string, in, out any)
 		return err
 	}
 	if err := e.send.Do(ctx, call, in, out); err != nil {
-		return errorf(http.StatusBadGateway, "%.1000s", e.Explain(err))
+		err = e.Explain(err)
+		return &statusError{code: http.StatusBadGateway, text: fmt.Sprintf("%.1000s", err), offline: fleet.IsOffline(err)}
 	}
 	return nil
 }

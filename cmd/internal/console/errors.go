@@ -13,14 +13,15 @@ import (
 
 // A statusError is an error with its HTTP status.
 type statusError struct {
-	code int
-	text string
+	code    int
+	text    string
+	offline bool // see Error
 }
 
 func (e *statusError) Error() string { return e.text }
 
 func errorf(code int, format string, args ...any) error {
-	return &statusError{code, fmt.Sprintf(format, args...)}
+	return &statusError{code: code, text: fmt.Sprintf(format, args...)}
 }
 
 func wrongMethod(w http.ResponseWriter, allowed string) error {
@@ -52,7 +53,8 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="sluice", charset="UTF-8"`)
 	}
 	if strings.HasPrefix(r.URL.Path, apiPrefix) {
-		writeJSON(w, code, Error{text})
+		own, ok := errors.AsType[*statusError](err)
+		writeJSON(w, code, Error{Error: text, Offline: ok && own.offline})
 		return
 	}
 	http.Error(w, text, code)

@@ -6,7 +6,6 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"time"
 
@@ -64,8 +63,13 @@ func (r *request) reader() fleet.Reader {
 	}
 }
 
-// contentPath matches the routes that show messages. Their handlers check the right on each topic.
-var contentPath = regexp.MustCompile(`messages|dead-letters|commands|edge/live`)
+// An exposure says whether a route shows messages.
+type exposure int
+
+const (
+	noMessages    exposure = iota // the response passes through withholding
+	showsMessages                 // the handler checks the right on each topic
+)
 
 // withholding returns a handler whose responses have no server's words, variable or login, unless the user may read all messages.
 func (c *Console) withholding(h handler) handler {
@@ -97,8 +101,8 @@ func (w workers) acquire(ctx context.Context) error {
 
 func (w workers) release() { <-w }
 
-func (c *Console) route(pool workers, method, path string, h handler) {
-	if !contentPath.MatchString(path) {
+func (c *Console) route(pool workers, method, path string, shows exposure, h handler) {
+	if shows == noMessages {
 		h = c.withholding(h)
 	}
 	c.api.HandleFunc(apiPrefix+path, func(w http.ResponseWriter, r *http.Request) {
@@ -192,7 +196,7 @@ func (c *Console) unavailable(r *request, role string) error {
 func writeJSON(w http.ResponseWriter, code int, body any) {
 	text, err := json.Marshal(body)
 	if err != nil {
-		writeJSON(w, http.StatusInternalServerError, Error{"cannot encode the response: " + err.Error()})
+		writeJSON(w, http.StatusInternalServerError, Error{Error: "cannot encode the response: " + err.Error()})
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

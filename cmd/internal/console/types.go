@@ -21,7 +21,8 @@ import (
 // An Error is the body of every response whose status is not 200: 400 (bad parameter), 401, 403, 404,
 // 405, 413, 415, 429 (too many concurrent requests), 502 (a failed call of an edge) or 503 (a standby, or a role change).
 type Error struct {
-	Error string `json:"error"`
+	Error   string `json:"error"`
+	Offline bool   `json:"offline,omitempty"` // no master reaches the edge that was called
 }
 
 // A Page is part of a list. Lists accept the parameters q (a substring of the name, in any case),

@@ -20,7 +20,8 @@ async function call(path, parameters, options, signal = AbortSignal.timeout(TIME
   }
   const isJSON = response.headers.get("Content-Type")?.startsWith("application/json");
   if (response.ok && isJSON) return JSON.parse(text);
-  throw new Error((isJSON && JSON.parse(text).error) || `The request failed with HTTP status ${response.status}.`);
+  const { error, offline } = isJSON ? JSON.parse(text) : {};
+  throw Object.assign(new Error(error || `The request failed with HTTP status ${response.status}.`), { offline });
 }
 
 // get and post take the segments of a path, and throw an Error whose message can be shown. A signal replaces the timeout.

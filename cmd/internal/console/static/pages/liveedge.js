@@ -53,7 +53,7 @@ export function followPresence(live, away) {
   live.away = away;
 }
 
-const isOffline = (error) => /^edge \S+ is offline/.test(error?.message);
+const isOffline = (error) => Boolean(error?.offline);
 
 // isUnreachable reports whether the last call has not reached the edge, and the core has not heard from it since.
 export const isUnreachable = (e, { error, at }) => isOffline(error) && e.silent_ns / 1e6 > Date.now() - at;

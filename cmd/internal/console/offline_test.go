@@ -1,0 +1,21 @@
+package console_test
+
+import (
+	"bytes"
+	"net/http"
+	"testing"
+	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/fleet"
+)
+
+func TestFailedCallSaysWhetherTheEdgeIsOffline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		root, _, uplink := startShop(t, fleet.Off)
+		if _, body := root.expect(livePath, "", http.StatusBadGateway); bytes.Contains(body, []byte(`"offline"`)) {
+			t.Errorf("an edge that rejects calls is reported as %s", body)
+		}
+		uplink.dead.Store(true)
+		root.expect(livePath, "", http.StatusBadGateway, `"offline":true`)
+	})
+}
