@@ -74,8 +74,8 @@ func (f *controlFlags) renderSkipped(done lanes.Skipped) string {
 }
 
 var (
-	// skipCommand matches the command for one message at the end of a line.
-	skipCommand = regexp.MustCompile(`(?m)sluice upstream skip \S+ --topic \S+ --queue \d+ --offset \d+( --generation \d+)?$`)
+	// skipCommand matches the command for one message by its syntax, which no release changes. The words around it do not matter.
+	skipCommand = regexp.MustCompile(`sluice upstream skip \S+ --topic \S+ --queue \d+ --offset \d+( --generation \d+)?`)
 	// targetFlags select and reach a process, together with the TLS flags. None of them holds a secret.
 	targetFlags = []string{"config", "data", "instance", "edge", "namesrv", "access-key", "secret-key-file"}
 )
