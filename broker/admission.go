@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -232,7 +233,7 @@ func storeError(err error) error {
 	case errors.Is(err, landing.ErrNotSaved):
 		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v", err)
 	case errors.Is(err, spool.ErrUnconfirmed):
-		return protocol.Errorf(protocol.SystemError, "%v; %s", err, protocol.RemarkUnknown)
+		return errcode.Unknown(protocol.SystemError, err.Error())
 	case errors.Is(err, spool.ErrSuspended):
 		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; it resumes when enough slaves are in sync", err)
 	case errors.Is(err, spool.ErrStalled):

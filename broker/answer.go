@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -74,10 +74,10 @@ func (s *sendStream) answerStored(st *staging, w *remoting.Writer, o *owed, send
 // sendFailure returns the response to a failed send. If its records were appended, a restart may find them.
 func sendFailure(err error, appended bool) *protocol.Error {
 	e := protocol.AsError(storeError(err))
-	if !appended || strings.HasSuffix(e.Remark, protocol.RemarkUnknown) {
+	if !appended || e.Reason == errcode.OutcomeUnknown {
 		return e
 	}
-	return &protocol.Error{Code: e.Code, Remark: e.Remark + "; " + protocol.RemarkUnknown}
+	return errcode.Unknown(e.Code, e.Remark)
 }
 
 // outcome returns the Send of a request.
@@ -249,7 +249,7 @@ func (s *sender) confirmAll(ctx context.Context, r *lateReceipt) bool {
 // ext fields of every send answer without asking whether there are any, so there
 // is always one.
 func appendSendRefusal(dst []byte, coding protocol.Coding, opaque int32, e *protocol.Error, region string) []byte {
-	f := protocol.BeginFrame(dst, coding, int32(e.Code), protocol.FlagResponse, opaque, e.Remark)
+	f := errcode.BeginResponse(dst, coding, opaque, e)
 	f.String("MSG_REGION", region)
 	return f.End(f.BeginBody())
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -64,9 +65,8 @@ func (d *delays) recall(ctx context.Context, c *remoting.Conn, _ *protocol.Comma
 		answer.MsgID, err = handle.UniqueKey, d.recallHandle(ctx, c, handle)
 	}
 	if err != nil {
-		e := protocol.AsError(err)
 		answer.MsgID = ""
-		return protocol.NewResponse(e.Code, e.Remark, answer, nil), nil
+		return errcode.Response(err, answer), nil
 	}
 	return protocol.NewResponse(protocol.Success, "", answer, nil), nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -35,7 +36,7 @@ func (o *Options) window() int {
 }
 
 // errRepeatInFlight ends the wait for an earlier request with the same cursor.
-var errRepeatInFlight = protocol.Errorf(protocol.SystemError, "an earlier copy of the request is still being stored; %s", protocol.RemarkUnknown)
+var errRepeatInFlight = errcode.Unknown(protocol.SystemError, "an earlier copy of the request is still being stored")
 
 // A levelGate is a Gate that can tell the level of a topic without a send.
 type levelGate interface {

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol"
@@ -205,8 +206,7 @@ func (l *lander) outcome(began time.Time, landed int, end int64, err error) *pro
 	if !errors.Is(err, landing.ErrStale) {
 		l.counters.Refused.Add(1)
 	}
-	refusal := protocol.AsError(storeError(err))
-	return protocol.NewResponse(refusal.Code, refusal.Remark, h, nil)
+	return errcode.Response(storeError(err), h)
 }
 
 // retryAfter is how long an edge should keep its bytes to itself after a refusal by the store.

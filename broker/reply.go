@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -61,8 +62,7 @@ func (r *replier) reply(ctx context.Context, c *remoting.Conn, req *protocol.Com
 		answer.QueueID, err = r.push(ctx, c.RemoteAddr(), &h, req.Body)
 	}
 	if err != nil {
-		e := protocol.AsError(err)
-		refusal := protocol.NewResponse(e.Code, e.Remark, nil, nil)
+		refusal := errcode.Response(err, nil)
 		refusal.AddField(message.PropertyMessageRegion, r.admission.region) // see appendSendRefusal
 		return refusal, nil
 	}

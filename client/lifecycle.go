@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -43,7 +43,7 @@ func (c *Client) probe(ctx context.Context) error {
 	case errors.Is(err, ErrUnsupported):
 		return fmt.Errorf("the server is not a name server (is this a broker's port?): %w", err)
 	// Authentication and authorization fail with the same code. A valid user need not have rights to this topic.
-	case errors.Is(err, ErrDenied) && !strings.Contains(resp.Remark, "has no permission to access"):
+	case errors.Is(err, ErrDenied) && errcode.ReasonOf(err) != errcode.Denied:
 		return err
 	}
 	return nil

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -38,8 +38,7 @@ func (d *sendDoubt) record(broker string, s *server, err error) {
 
 // reportsUnknown reports whether a server has responded that it may have stored the messages.
 func reportsUnknown(err error) bool {
-	cause, ok := errors.AsType[*protocol.Error](err)
-	return ok && strings.HasSuffix(cause.Remark, protocol.RemarkUnknown)
+	return errcode.ReasonOf(err) == errcode.OutcomeUnknown
 }
 
 // mayDuplicate reports whether messages that a broker has now stored may also have been stored by an earlier attempt.

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -38,13 +39,13 @@ func (h *handlers) watchRoute(c *remoting.Conn, req *protocol.Command, seen []by
 func (h *handlers) routeWithTerms(req *protocol.Command) *protocol.Command {
 	var q protocol.GetRouteInfoRequest
 	if err := req.DecodeHeader(&q); err != nil {
-		return errorResponse(err)
+		return errcode.Response(err, nil)
 	}
 	for {
 		info, changes := h.routes.routeTerms(q.Topic, time.Now()) // first, so that the route is not older
 		response, err := h.routeResponse(&q, req.Version)
 		if err != nil {
-			response = errorResponse(err)
+			response = errcode.Response(err, nil)
 		}
 		if version, _ := h.routes.masters(); version == info.Version {
 			info.AddTo(response)
@@ -54,9 +55,4 @@ func (h *handlers) routeWithTerms(req *protocol.Command) *protocol.Command {
 			return response
 		}
 	}
-}
-
-func errorResponse(err error) *protocol.Command {
-	cause := protocol.AsError(err)
-	return protocol.NewResponse(cause.Code, cause.Remark, nil, nil)
 }

@@ -119,7 +119,8 @@ func (c *Command) Err() error {
 	if c.ResponseCode() == Success {
 		return nil
 	}
-	return &Error{Code: c.ResponseCode(), Remark: c.Remark}
+	reason, _ := c.Fields.Get(FieldReason)
+	return &Error{Code: c.ResponseCode(), Remark: c.Remark, Reason: Reason(reason)}
 }
 
 // AddField appends an ext field; it copies the value.

@@ -6,10 +6,18 @@ import (
 	"regexp"
 )
 
-// An Error is an outcome that travels as the code and remark of a response.
+// A Reason names the cause of an Error where the code has several. Unlike a remark, it is for programs and never
+// changes. See docs/reference/protocol.md, "Reasons".
+type Reason string
+
+// FieldReason is the ext field of a response that has its Reason.
+const FieldReason = "sluiceReason"
+
+// An Error is an outcome that travels as the code, remark and reason of a response.
 type Error struct {
 	Code   ResponseCode
 	Remark string // for people; sent as it is
+	Reason Reason // empty for most errors, and for all of Apache's servers
 }
 
 // faqLink matches the line with which Apache's servers, and Sluice's name server like them, end some remarks.

@@ -15,8 +15,8 @@ func TestErrorsCarryTheirCode(t *testing.T) {
 	}{
 		{missing, *missing, "TOPIC_NOT_EXIST: topic t"},
 		{fmt.Errorf("send: %w", missing), *missing, "TOPIC_NOT_EXIST: topic t"},
-		{errors.New("disk full"), Error{SystemError, "disk full"}, "SYSTEM_ERROR: disk full"},
-		{&Error{Code: GoAway}, Error{GoAway, ""}, "GO_AWAY"},
+		{errors.New("disk full"), Error{Code: SystemError, Remark: "disk full"}, "SYSTEM_ERROR: disk full"},
+		{&Error{Code: GoAway}, Error{Code: GoAway}, "GO_AWAY"},
 	} {
 		got := AsError(tc.err)
 		if *got != tc.want || got.Error() != tc.text {

@@ -53,7 +53,7 @@ func (c *Command) CheckHeaderSize(frameSize int) *Error {
 	if size <= maxRequestHeader {
 		return nil
 	}
-	err := &Error{InvalidParameter, fmt.Sprintf("the header has %d bytes, and the limit is %d", size, maxRequestHeader)}
+	err := &Error{Code: InvalidParameter, Remark: fmt.Sprintf("the header has %d bytes, and the limit is %d", size, maxRequestHeader)}
 	if c.carriesMessages() {
 		err.Code = MessageIllegal
 	}

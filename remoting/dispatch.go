@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -69,7 +70,7 @@ func (c *Conn) admitted(g Guard, req *protocol.Command) (ok bool) {
 	}()
 	if err := g.Admit(req); err != nil {
 		c.Observe(req, err)
-		c.refuse(req, err.Code, err.Remark)
+		c.refuseWith(req, err)
 		return false
 	}
 	// A gateway signs the declaration of any client. Only that of an enrolled edge has a body.
@@ -82,7 +83,7 @@ func (c *Conn) admitted(g Guard, req *protocol.Command) (ok bool) {
 // spawn handles a request on a goroutine of its own, if there is a place for it.
 func (c *Conn) spawn(rt *route, req *protocol.Command) {
 	if busy := c.enter(rt); busy != nil {
-		c.refuse(req, busy.Code, busy.Remark)
+		c.refuseWith(req, busy)
 		return
 	}
 	if !c.tasks.enter() {
@@ -96,10 +97,15 @@ func (c *Conn) spawn(rt *route, req *protocol.Command) {
 
 // refuse answers on the reader, with no more than a code and a reason.
 func (c *Conn) refuse(req *protocol.Command, code protocol.ResponseCode, remark string) {
+	c.refuseWith(req, &protocol.Error{Code: code, Remark: remark})
+}
+
+// refuseWith is refuse for an error, which may have a reason.
+func (c *Conn) refuseWith(req *protocol.Command, e *protocol.Error) {
 	if c.onRejected != nil {
-		c.onRejected(req, code)
+		c.onRejected(req, e.Code)
 	}
-	c.w.Buf = AppendResponse(c.w.Buf, req, &protocol.Command{Code: int32(code), Remark: remark})
+	c.w.Buf = appendError(c.w.Buf, req, e)
 }
 
 // turnAway sends the client elsewhere while this side stops. Clients that do not
@@ -220,8 +226,9 @@ func (c *Conn) answer(rt *route, req *protocol.Command) (resp *protocol.Command)
 	if !errors.As(err, &known) && c.ctx.Err() == nil {
 		c.ep.warn.Warn("request failed", "remote", c.name, "code", rt.code, "err", err)
 	}
-	e := protocol.AsError(err)
-	return &protocol.Command{Code: int32(e.Code), Remark: shorten(e.Remark)}
+	resp = errcode.Response(err, nil)
+	resp.Remark = shorten(resp.Remark)
+	return resp
 }
 
 // shorten bounds a remark, which may repeat a request and waits for a slow peer without a lease.

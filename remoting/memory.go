@@ -60,7 +60,7 @@ func (c *Conn) leaseRequest(rt *route, req *protocol.Command, size int) bool {
 		return true
 	}
 	if err := req.CheckHeaderSize(size); err != nil {
-		c.refuse(req, err.Code, err.Remark)
+		c.refuseWith(req, err)
 		return false
 	}
 	decoded := 0

@@ -22,6 +22,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -172,11 +173,19 @@ func AppendResponse(dst []byte, req, resp *protocol.Command) []byte {
 	return frame.AppendTo(dst)
 }
 
-// AppendError is AppendResponse with the code and remark of err, see
+// AppendError is AppendResponse with the code, remark and reason of err, see
 // protocol.AsError.
 func AppendError(dst []byte, req *protocol.Command, err error) []byte {
-	e := protocol.AsError(err)
-	return AppendResponse(dst, req, &protocol.Command{Code: int32(e.Code), Remark: e.Remark})
+	return appendError(dst, req, protocol.AsError(err))
+}
+
+// appendError is AppendError without an allocation.
+func appendError(dst []byte, req *protocol.Command, e *protocol.Error) []byte {
+	if req.IsOneWay() {
+		return dst
+	}
+	f := errcode.BeginResponse(dst, req.Coding, req.Opaque, e)
+	return f.End(f.BeginBody())
 }
 
 func answerTo(req, resp *protocol.Command) protocol.Command {

@@ -50,7 +50,7 @@ var neighbours = map[string][]string{
 	"internal/net/httpguard":              {"broker/access"},
 	"internal/rocketmq/queueepoch":        {"protocol/..."},
 	"internal/observe/metrics/exposition": {"internal/observe/metrics", "internal/observe/version"},
-	"internal/observe/health":             {"internal/sched/longlock", "internal/observe/metrics"},
+	"internal/observe/health":             {"internal/sched/longlock", "internal/observe/metrics", "protocol"},
 	"internal/delivery/undelivered":       {"internal/observe/health"},
 	"internal/observe/storestatus":        {"internal/cluster/replica"},
 	"cmd/internal/monitor":                {"cmd/internal/serving", "sidecar/status"},

@@ -2,6 +2,7 @@ package access
 
 import (
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 )
@@ -32,7 +33,7 @@ func (g *guard) checkClaim(req *protocol.Command) *protocol.Error {
 	case !claims || g.user.super:
 		return nil
 	case g.code == protocol.AnnounceEdge && !g.control.MayActAs(g.conn, string(edge)):
-		return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access the announcements of edge %s", g.user.name, edge)
+		return errcode.Deny(subject(g.user.name), "the announcements of edge %s", edge)
 	case !g.control.Enrolled(string(edge)):
 		return nil
 	}
@@ -52,5 +53,5 @@ func (g *guard) checkEdgeGroup(group []byte, actions rights.Actions) *protocol.E
 	if r := g.user.rules.custom.closest(rights.Group, group, actions, g.from); r != nil && len(r.name) > len(groupPrefix+owner+"-") {
 		return nil
 	}
-	return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access Group:%.255s, which is of the enrolled edge %s", g.user.name, group, owner)
+	return errcode.Deny(subject(g.user.name), "Group:%.255s, which is of the enrolled edge %s", group, owner)
 }

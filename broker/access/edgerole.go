@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
@@ -50,7 +51,7 @@ func (g *guard) authorizeEdge(id *enroll.Identity, req *protocol.Command) *proto
 		return protocol.Errorf(protocol.NoPermission, "edge %s may not send %s, which no sidecar needs", r.edge, g.code)
 	}
 	if id.Rescues != "" && (g.code == protocol.PullMessage || g.code == protocol.QueryConsumerOffset || g.code == protocol.UpdateConsumerOffset) {
-		return protocol.Errorf(protocol.NoPermission, "edge %s has no permission to access commands: it only delivers the messages of %s", r.edge, id.Rescues)
+		return errcode.Deny("edge "+r.edge, "commands: it only delivers the messages of %s", id.Rescues)
 	}
 	if claimed, ok := claimedEdge(req); ok && string(claimed) != id.Origin() {
 		return protocol.Errorf(protocol.NoPermission, "the certificate is that of edge %s, but the request is for edge %.64q", r.edge, claimed)
@@ -116,8 +117,7 @@ func (r *edgeRole) demand(on rights.Resource, name string, actions rights.Action
 	default:
 		hint = r.denyTopic(name, actions)
 	}
-	// A sidecar tells a missing permission from a rejected login by these words.
-	return protocol.Errorf(protocol.NoPermission, "edge %s has no permission to access %s:%.255s: %s", r.edge, on, name, hint)
+	return errcode.Deny("edge "+r.edge, "%s:%.255s: %s", on, name, hint)
 }
 
 // MayCommand returns an error if an enrolled edge addresses a message to other edges, in a topic that they receive and
@@ -138,8 +138,8 @@ func MayCommand(conn *remoting.Conn, topic string, properties []byte) error {
 		return nil
 	}
 	countDenial(conn)
-	return protocol.Errorf(protocol.NoPermission, "edge %s has no permission to access Topic:%s with the tag %s, which makes it a command for other edges: %s",
-		id.Edge, topic, tag, r.denyTopic(strings.Clone(topic), rights.Pub))
+	return errcode.Deny("edge "+id.Edge, "Topic:%s with the tag %s, which makes it a command for other edges: %s",
+		topic, tag, r.denyTopic(strings.Clone(topic), rights.Pub))
 }
 
 // GivesEdge reports whether the downlinks of an enrolled edge may fetch a message.

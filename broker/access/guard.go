@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
@@ -127,12 +128,12 @@ func (g *guard) authenticate(req *protocol.Command) *protocol.Error {
 	}
 	switch {
 	case len(name) > maxName: // anybody can send that: it is neither kept nor logged
-		return protocol.Errorf(protocol.NoPermission, "the access key has %d bytes, no user's name has more than %d", len(name), maxName)
+		return errcode.Errorf(protocol.NoPermission, errcode.UserRequired, "the access key has %d bytes, no user's name has more than %d", len(name), maxName)
 	case len(name) > 0:
 	case g.of.Authentication:
-		return protocol.Errorf(protocol.NoPermission, "requests must be signed here: give the client an access key and its secret key")
+		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "requests must be signed here: give the client an access key and its secret key")
 	default:
-		return protocol.Errorf(protocol.NoPermission, "%s from %s: operators' requests from other hosts must be signed. "+
+		return errcode.Errorf(protocol.NoPermission, errcode.UserRequired, "%s from %s: operators' requests from other hosts must be signed. "+
 			"Use the tool on the server's host, give it the keys of a super user, or set access.unsigned_remote_operators there", g.code, g.from)
 	}
 	if g.user == nil || !bytes.Equal(g.name, name) {
@@ -146,9 +147,9 @@ func (g *guard) authenticate(req *protocol.Command) *protocol.Error {
 	password, matches := g.verifier.match(req, func() bool { return amongServers(g.code) && g.user.forServers.validAt(g.control.o.Now()) })
 	switch {
 	case !matches || g.user == g.of.nobody:
-		return protocol.Errorf(protocol.NoPermission, "the signature does not fit: there is no user %.64q, or the secret key is another", name)
+		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "the signature does not fit: there is no user %.64q, or the secret key is another", name)
 	case g.user.disabled:
-		return protocol.Errorf(protocol.NoPermission, "User:%s is disabled.", name)
+		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "User:%s is disabled.", name)
 	}
 	if last := g.signer.Load(); last == nil || last.user != g.user || last.password != password {
 		g.signer.Store(&signer{g.user, password})
@@ -215,7 +216,7 @@ func (g *guard) demandAll(needs []rights.Need, nameOf func(*rights.Need) []byte)
 		}
 		if err := g.demand(n.On, name, actions, group); err != nil {
 			if actions != n.Actions {
-				err = protocol.Errorf(err.Code, "%s to consume, or [Pub] to send", err.Remark)
+				err = errcode.Errorf(err.Code, err.Reason, "%s to consume, or [Pub] to send", err.Remark)
 			}
 			return nil, err
 		}
@@ -317,8 +318,7 @@ func (g *guard) demand(on rights.Resource, name []byte, actions rights.Actions, 
 		}
 		return nil
 	}
-	return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access %s:%.255s from %s, %s needs %v",
-		g.user.name, on, name, g.from, g.code, shownActions(actions))
+	return errcode.Deny(subject(g.user.name), "%s:%.255s from %s, %s needs %v", on, name, g.from, g.code, shownActions(actions))
 }
 
 // poppedTopic returns TOPIC if the name of a retry topic, without its prefix, is GROUP_TOPIC or GROUP+TOPIC.

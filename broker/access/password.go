@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 )
@@ -20,11 +21,11 @@ func (c *Control) SignIn(l Login, from netip.Addr) (err *protocol.Error) {
 	g := c.guardOf(l.Name, from)
 	switch {
 	case l.Name == "":
-		err = protocol.Errorf(protocol.NoPermission, "requests must come with the name and the password of a user here")
+		err = errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "requests must come with the name and the password of a user here")
 	case !g.user.hasPassword(l.Password) || g.user == g.of.nobody:
-		err = protocol.Errorf(protocol.NoPermission, "there is no user %.64q, or the password is another", l.Name)
+		err = errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "there is no user %.64q, or the password is another", l.Name)
 	case g.user.disabled:
-		err = protocol.Errorf(protocol.NoPermission, "User:%s is disabled.", l.Name)
+		err = errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "User:%s is disabled.", l.Name)
 	default:
 		return nil
 	}
@@ -48,7 +49,7 @@ func (c *Control) May(user string, from netip.Addr, on rights.Resource, name str
 	}
 	g := c.guardOf(user, from)
 	if g.user == g.of.nobody || g.user.disabled {
-		return protocol.Errorf(protocol.NoPermission, "User:%.64s is deleted or disabled.", user)
+		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "User:%.64s is deleted or disabled.", user)
 	}
 	if g.user.super || !g.of.Authorization {
 		return nil

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
@@ -134,7 +135,7 @@ func (g *guard) demandOrigin(topic, properties []byte, group string) *protocol.E
 	if origin, ok := poppedTopic(rest, []byte(group)); ok {
 		return g.demand(rights.Topic, origin, reading, nil)
 	}
-	return protocol.Errorf(protocol.NoPermission, "User:%s has no permission to access Topic:%.255s, except with the group that pops it", g.user.name, topic)
+	return errcode.Deny(subject(g.user.name), "Topic:%.255s, except with the group that pops it", topic)
 }
 
 // demandRetried checks a right on the topic in the RETRY_TOPIC of a message in a retry or dead-letter topic.

@@ -6,11 +6,12 @@ import (
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-var errReadOnly = protocol.Errorf(protocol.NoPermission, "users and rules are read-only on this replica; change them on the master")
+var errReadOnly = errcode.Errorf(protocol.NoPermission, errcode.ReadOnlyReplica, "users and rules are read-only on this replica; change them on the master")
 
 // replicaFiles says where a Control from NewReplicated finds its table.
 type replicaFiles struct{ dir, formerDir string }

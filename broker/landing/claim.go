@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -14,7 +15,8 @@ import (
 )
 
 // ErrConflict rejects a message whose key or number was used for another request.
-var ErrConflict = protocol.Errorf(protocol.MessageIllegal, "a request with other content or parameters has already used this idempotency key or sequence number")
+var ErrConflict = errcode.Errorf(protocol.MessageIllegal, errcode.KeyConflict,
+	"a request with other content or parameters has already used this idempotency key or sequence number")
 
 // ErrBusy says that an earlier request with the same cursor has no outcome yet. The caller must drop its request,
 // append and settle those before it, wait with Claims.Waiter, and begin again.

@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"slices"
@@ -94,8 +95,7 @@ func (t *taker) appendRetried(dst []byte, k *taken, record []byte) []byte {
 
 // appendRefusal appends the answer to a pop or a notification that is not served.
 func appendRefusal(dst []byte, coding protocol.Coding, opaque int32, notice bool, err error) []byte {
-	e := protocol.AsError(err)
-	f := protocol.BeginFrame(dst, coding, int32(e.Code), protocol.FlagResponse, opaque, e.Remark)
+	f := errcode.BeginResponse(dst, coding, opaque, protocol.AsError(err))
 	if notice {
 		f.Header(&protocol.NotificationResponse{})
 	} else {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -210,15 +211,14 @@ func (c *Coordinator) count(e *end) {
 }
 
 func (s *endStream) reply(w *remoting.Writer, to answer, err error) {
-	code, remark := protocol.Success, ""
+	outcome := protocol.Error{Code: protocol.Success}
 	if err != nil {
-		e := protocol.AsError(err)
-		code, remark = e.Code, e.Remark
+		outcome = *protocol.AsError(err)
 		s.counters.refused.Add(1)
 		s.o.Logger.Debug("transaction not ended", "group", string(s.header.ProducerGroup), "err", err)
 	}
 	if !to.oneWay {
-		f := protocol.BeginFrame(w.Buf, to.coding, int32(code), protocol.FlagResponse, to.opaque, remark)
+		f := errcode.BeginResponse(w.Buf, to.coding, to.opaque, &outcome)
 		w.Buf = f.End(f.BeginBody())
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -121,6 +122,13 @@ func (l *link) Backlog() (pending int64, blocked bool) {
 	return l.worst.pending, l.worst.state == Blocked
 }
 
+// condition returns that of the link's worst part.
+func (l *link) condition() condition {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.worst
+}
+
 func (l *link) report(part string, state State, err error) {
 	l.change(func() { l.parts[part] = condition{state, err, l.parts[part].pending} })
 }
@@ -161,7 +169,7 @@ func (l *link) status() Status {
 		s.Topics = new(l.topics.Load())
 	}
 	if l.worst.err != nil {
-		s.LastError = l.worst.err.Error()
+		s.LastError, s.reason = l.worst.err.Error(), errcode.ReasonOf(l.worst.err)
 	}
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 // A State says in one word how a downlink does.
@@ -36,6 +37,8 @@ type Status struct {
 	Looped    int64     `json:"looped"`  // this edge had sent them up
 	Refused   int64     `json:"refused"` // they can never be stored here
 	Missed    int64     `json:"missed"`  // they were gone before they were fetched; with Tags, an upper bound
+
+	reason protocol.Reason // of LastError
 }
 
 var (
@@ -52,7 +55,7 @@ func (s Status) Problems() []health.Problem {
 	}
 	p := downlinkBlocked.Problemf(s.Name, "downlink %s is %s%s", s.Name, s.State, health.Because(s.LastError))
 	if s.State != Blocked {
-		p.Kind, p.Failure = downlinkOffline, cmp.Or(s.LastError, string(s.State))
+		p.Kind, p.Failure, p.Reason = downlinkOffline, cmp.Or(s.LastError, string(s.State)), s.reason
 	}
 	return health.List{p}
 }

@@ -1,6 +1,7 @@
 package downlink
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -38,11 +39,11 @@ func (t topicSet) Remove(topic string) {
 func (t topicSet) SumUp() {
 	sum, failing := condition{state: Online}, 0
 	for _, topic := range slices.Sorted(maps.Keys(t.links)) {
-		s := t.links[topic].status()
-		sum.pending += s.Pending
-		if s.State != Online && s.LastError != fetch.ErrConnecting.Error() {
+		c := t.links[topic].condition()
+		sum.pending += c.pending
+		if c.state != Online && !errors.Is(c.err, fetch.ErrConnecting) {
 			failing++
-			sum.state, sum.err = s.State, fmt.Errorf("%d of %d topics wait; %s: %s", failing, len(t.links), topic, s.LastError)
+			sum.state, sum.err = c.state, fmt.Errorf("%d of %d topics wait; %s: %w", failing, len(t.links), topic, c.err)
 		}
 	}
 	t.parent.change(func() { t.parent.parts[fetch.Whole] = sum })

@@ -82,9 +82,9 @@ func (r *retryState) spans(d time.Duration) bool { return r != nil && r.failedAt
 
 func (r *retryState) condition(stallAfter time.Duration) condition {
 	if errors.Is(r.err, forward.ErrUnanswered) && time.Since(r.since) >= stallAfter || forward.RetryAfter(r.err) > 0 {
-		return condition{Stalled, r.since, r.err.Error()}
+		return failedWith(Stalled, r.since, r.err)
 	}
-	return condition{Offline, r.since, r.err.Error()}
+	return failedWith(Offline, r.since, r.err)
 }
 
 // An outage lasts from a failure to the next acknowledgement. Meanwhile one small batch at a time probes

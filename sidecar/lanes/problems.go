@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 var (
@@ -47,7 +48,7 @@ func (s Status) Problems() []health.Problem {
 	for _, u := range s.Upstreams {
 		if _, bad := stateKinds[u.State]; bad && u.State != Blocked { // keys are blocked in a lane
 			reported[u.Name] = u.State
-			found = append(found, u.State.problem(u.Name, "upstream "+u.Name, u.LastError))
+			found = append(found, u.State.problem(u.Name, "upstream "+u.Name, u.LastError, u.reason))
 		} else if u.LastError == whyPaced {
 			found.Addf(upstreamQuota, u.Name, "upstream %s limits the rate, so messages are sent more slowly", u.Name)
 		} else if u.LastError == whyBacklogPaced && u.Backlog > 0 {
@@ -59,7 +60,7 @@ func (s Status) Problems() []health.Problem {
 	}
 	for _, l := range s.Lanes {
 		if _, bad := stateKinds[l.State]; bad && reported[l.Upstream] != l.State {
-			found = append(found, l.State.problem(l.Upstream+"/"+l.Topic, "the route of "+l.Topic+" to "+l.Upstream, l.LastError))
+			found = append(found, l.State.problem(l.Upstream+"/"+l.Topic, "the route of "+l.Topic+" to "+l.Upstream, l.LastError, l.reason))
 		}
 	}
 	for i := range s.Upstreams {
@@ -75,16 +76,16 @@ func (s Status) Problems() []health.Problem {
 }
 
 // problem returns the problem of an upstream or a lane in one of stateKinds.
-func (s State) problem(subject, name, reason string) health.Problem {
-	p := stateKinds[s].Problemf(subject, "%s is %s%s", name, s, health.Because(reason))
+func (s State) problem(subject, name, why string, reason protocol.Reason) health.Problem {
+	p := stateKinds[s].Problemf(subject, "%s is %s%s", name, s, health.Because(why))
 	if s == Offline {
-		remedy := health.Remedy(reason)
+		remedy := health.Remedy(why)
 		if remedy != "" {
 			p.Fix = remedy + " Messages wait in the spool."
 		}
 	}
 	if s == Offline || s == Stalled {
-		p.Failure = string(s) + ": " + reason
+		p.Failure, p.Reason = string(s)+": "+why, reason
 	}
 	return p
 }

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -20,11 +22,17 @@ type snapshot struct {
 	blockers [2]*blocker
 }
 
-// A condition is a state with its start and its reason.
+// A condition is a state with its start and its cause.
 type condition struct {
-	state State
-	since time.Time
-	why   string
+	state  State
+	since  time.Time
+	why    string
+	reason protocol.Reason // of the error that why describes, if any
+}
+
+// failedWith returns the condition that an error has caused.
+func failedWith(state State, since time.Time, err error) condition {
+	return condition{state, since, err.Error(), errcode.ReasonOf(err)}
 }
 
 // Reasons for the state Throttled.
@@ -45,7 +53,7 @@ func (f *forwarder) publishLocked() {
 	}
 	s := &snapshot{position: f.position, blockers: f.blockers}
 	if f.fault != nil {
-		s.fault = condition{Stalled, f.fault.since, f.fault.err.Error()}
+		s.fault = failedWith(Stalled, f.fault.since, f.fault.err)
 		if segment.NoSpace(f.fault.err) {
 			s.fault.state = DiskFull
 		} else if errors.Is(f.fault.err, errPoison) {
@@ -82,9 +90,9 @@ func (e *entry) condition(backlog bool) condition {
 	case s.outage == nil && e.pauses.spans(stallAfter):
 		return e.pauses.condition(stallAfter)
 	case c.state == Online && e.pauses != nil && time.Now().Before(e.quietUntil):
-		return condition{Throttled, e.pauses.since, whyPaused}
+		return condition{state: Throttled, since: e.pauses.since, why: whyPaused}
 	case c.state == Online && !e.waitingSince.IsZero() && time.Since(later(e.waitingSince, s.onlineSince)) >= stallAfter:
-		return condition{Throttled, e.waitingSince, whyOthersFirst}
+		return condition{state: Throttled, since: e.waitingSince, why: whyOthersFirst}
 	}
 	return c
 }
@@ -97,11 +105,11 @@ func (s *scheduler) conditionLocked() condition {
 	case now.Before(s.throttleUntil):
 		return s.throttle
 	case sender.Throttled != nil && sender.Throttled().After(now):
-		return condition{Throttled, later(s.lastAccepted, s.onlineSince), whyPaced}
+		return condition{state: Throttled, since: later(s.lastAccepted, s.onlineSince), why: whyPaced}
 	case contact.err != nil:
-		return condition{Offline, contact.failedSince, contact.err.Error()}
+		return failedWith(Offline, contact.failedSince, contact.err)
 	case !sender.charges.stoppedAt.IsZero():
-		return condition{Throttled, sender.charges.stoppedAt, errBudget.Error()}
+		return failedWith(Throttled, sender.charges.stoppedAt, errBudget)
 	}
 	return condition{state: Online, since: s.onlineSince}
 }
@@ -116,7 +124,7 @@ func (s *scheduler) status() UpstreamStatus {
 	c := s.conditionLocked()
 	used, _ := s.quota.today(s.profile)
 	return UpstreamStatus{
-		Name: s.name, State: c.state, Since: clock.Redate(c.since), LastError: c.why, LastAccepted: clock.Redate(s.lastAccepted),
+		Name: s.name, State: c.state, Since: clock.Redate(c.since), LastError: c.why, reason: c.reason, LastAccepted: clock.Redate(s.lastAccepted),
 		Profile: s.profile, Profiles: slices.Compact(profiles), RateLimit: s.limits.Rate, DailyBudget: s.limits.DailyBudget,
 		Linger: s.limits.Linger, UsedToday: used, Healings: maps.Clone(s.healings), Sender: stats, Counts: s.counts,
 	}
@@ -177,14 +185,14 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 		}
 		c := condition{state: Online}
 		if since, stuck := overdue[f]; stuck {
-			c = condition{Stalled, since, "no acknowledgement, and the attempt does not end"}
+			c = condition{state: Stalled, since: since, why: "no acknowledgement, and the attempt does not end"}
 		} else if shown.fault.state != "" {
 			c = shown.fault
 		} else if via != nil {
 			c = via.condition(backlog > 0)
 		}
 		if c.state.worse(s.State) {
-			s.State, s.Since, s.LastError = c.state, clock.Redate(c.since), c.why
+			s.State, s.Since, s.LastError, s.reason = c.state, clock.Redate(c.since), c.why, c.reason
 		}
 		if via != nil && via.scheduler.name != l.upstream {
 			s.Via = via.scheduler.name

@@ -3,6 +3,7 @@ package lanes
 import (
 	"time"
 
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -56,6 +57,8 @@ type LaneStatus struct {
 	Rate         float64       `json:"rate"`                // messages settled per second, lately
 	Record       Record        `json:"-"`
 	Counts
+
+	reason protocol.Reason // of LastError
 }
 
 // An UpstreamStatus describes the link to one upstream.
@@ -78,6 +81,8 @@ type UpstreamStatus struct {
 	Unreplayable int64            `json:"unreplayable,omitempty"` // possibly lost messages that the spool no longer has
 	Waiting      Waiting          `json:"waiting,omitzero"`
 	Counts
+
+	reason protocol.Reason // of LastError
 }
 
 // An Orphan is a position that no rule uses any more. The spool keeps messages for it

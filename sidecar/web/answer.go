@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -136,6 +137,9 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	if status == http.StatusUnsupportedMediaType && w.Header().Get("Accept-Encoding") == "" {
 		w.Header().Set("Accept-Encoding", "gzip, zstd")
+	}
+	if e.Reason != "" {
+		w.Header().Set(errcode.ReasonHeader, string(e.Reason))
 	}
 	if partial, ok := errors.AsType[*partlyStored](err); ok {
 		e = &protocol.Error{Code: e.Code, Remark: partial.Error()}

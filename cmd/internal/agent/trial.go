@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
@@ -223,7 +223,7 @@ func (t trial) suspects(now reload.Vitals, report *status.Report) map[string]int
 	return limits
 }
 
-func isDenial(err error) bool { return err != nil && strings.Contains(err.Error(), forward.DenialText) }
+func isDenial(err error) bool { return errcode.ReasonOf(err) == errcode.Denied }
 
 // isOutage reports whether a subject fails because its upstream does not respond at all.
 func isOutage(err error) bool { return errors.As(err, new(health.ProbeError)) }

@@ -26,8 +26,6 @@ const (
 	masterID = 0
 	// maxParallel bounds the servers, or the groups of one broker, that are queried at once.
 	maxParallel = 8
-	// readOnlyRemark is in the response of a slave's process to a change of users or rules.
-	readOnlyRemark = "read-only on this replica"
 )
 
 var errNoMaster = errors.New("no master is registered")
@@ -252,5 +250,5 @@ func errorText(err error) string {
 
 // copiesItsMaster reports whether an error comes from the name server in a slave's process, which copies its master's tables.
 func (s server) copiesItsMaster(err error) bool {
-	return s.nameServer && strings.Contains(errorText(err), readOnlyRemark)
+	return s.nameServer && errcode.ReasonOf(err) == errcode.ReadOnlyReplica
 }

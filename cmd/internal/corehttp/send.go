@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
@@ -133,8 +132,9 @@ func (s *sending) put(ctx context.Context, p part) (err error) {
 
 // mayHaveMoved reports whether a request has certainly stored nothing, and a new route may help.
 func mayHaveMoved(err error) bool {
-	return errors.Is(err, remoting.ErrNotSent) && !errors.Is(err, remoting.ErrTooLarge) ||
-		errcode.Is(err, protocol.GoAway, protocol.TopicNotExist, protocol.ServiceNotAvailable) && !strings.Contains(err.Error(), protocol.RemarkUnknown)
+	unreachable := errors.Is(err, remoting.ErrNotSent) && !errors.Is(err, remoting.ErrTooLarge)
+	turnedAway := errcode.Is(err, protocol.GoAway, protocol.TopicNotExist, protocol.ServiceNotAvailable)
+	return unreachable || (turnedAway && errcode.ReasonOf(err) != errcode.OutcomeUnknown)
 }
 
 // sendError returns the error that the Door expects for the failure of an attempt.
@@ -145,10 +145,10 @@ func sendError(err error) error {
 	case errors.Is(err, remoting.ErrNotSent):
 		return ingest.Unavailable(err)
 	case errors.Is(err, remoting.ErrUnknown):
-		return protocol.Errorf(protocol.SystemError, "%v; %s", err, protocol.RemarkUnknown)
+		return errcode.Unknown(protocol.SystemError, err.Error())
 	case errcode.Is(err, protocol.RequestCodeNotSupported):
 		return ingest.Unavailable(fmt.Errorf("a broker is too old for the HTTP API, or is not the master: %w", err))
-	case protocol.AsError(err).Remark == protocol.AsError(landing.ErrConflict).Remark:
+	case errcode.ReasonOf(err) == errcode.KeyConflict:
 		return landing.ErrConflict
 	}
 	return err

@@ -5,7 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/hex"
-	"strings"
+	"errors"
 	"time"
 )
 
@@ -44,15 +44,14 @@ func (f Fingerprint) Short() string {
 	return hex.EncodeToString(sum[:min(len(sum), 12)])
 }
 
-const admitCommand = "sluice edge admit "
-
-// IsListed reports whether the refusal of a join names the command that admits the host.
+// IsListed reports whether an error refuses the join of a host that an operator can admit.
 func IsListed(err error) bool {
-	return ReasonOf(err) != "" && strings.Contains(err.Error(), admitCommand)
+	refusal, ok := errors.AsType[*Refusal](err)
+	return ok && refusal.Listed
 }
 
 // AdmitCommand returns the command that lets the key in.
-func (f Fingerprint) AdmitCommand() string { return admitCommand + f.Short() }
+func (f Fingerprint) AdmitCommand() string { return "sluice edge admit " + f.Short() }
 
 // Credential identifies the token or the enrollment that the applicant has shown.
 func (a *Applicant) Credential() string {

@@ -27,7 +27,7 @@ var (
 	tokenUnused = health.Kind{Code: "token-unused", Severity: health.Notice, Fix: "Remove the token from the configuration, or put a new one there and restart."}
 )
 
-var errNotJoined = &Refusal{JoinDenied, "this edge has no certificate, and its upstream has no token"}
+var errNotJoined = &Refusal{Reason: JoinDenied, Detail: "this edge has no certificate, and its upstream has no token"}
 
 // MemberOptions configure a Member.
 type MemberOptions struct {

@@ -108,7 +108,7 @@ func TestSavedRefusalIsNotFinal(t *testing.T) {
 		core := newFakeCore(t)
 		first, _ := core.joined(Claims{})
 		r := first.saved()
-		r.Refusal = &Refusal{Cloned, "another sidecar is connected"}
+		r.Refusal = &Refusal{Reason: Cloned, Detail: "another sidecar is connected"}
 		if pendingKey {
 			r.NextKey = newKey()
 		}

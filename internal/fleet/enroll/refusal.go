@@ -23,11 +23,12 @@ const (
 type Refusal struct {
 	Reason Reason `json:"reason"`
 	Detail string `json:"detail"`
+	Listed bool   `json:"-"` // the core has listed the host, so that an operator can admit it
 }
 
 // Refusef returns a Refusal for this reason.
 func (r Reason) Refusef(format string, args ...any) error {
-	return &Refusal{r, fmt.Sprintf(format, args...)}
+	return &Refusal{Reason: r, Detail: fmt.Sprintf(format, args...)}
 }
 
 func (r *Refusal) Error() string { return string(r.Reason) + ": " + r.Detail }
@@ -38,7 +39,7 @@ func ParseRefusal(text string) *Refusal {
 	if !found || !slices.Contains([]Reason{RenewalDue, EdgeRevoked, Cloned, JoinDenied}, Reason(reason)) {
 		return nil
 	}
-	return &Refusal{Reason(reason), detail}
+	return &Refusal{Reason: Reason(reason), Detail: detail}
 }
 
 // ReasonOf returns the reason of a Refusal, and "" for other errors.

@@ -51,6 +51,7 @@ func (s *Server) appeal(r *http.Request, app enroll.Application, refusal enroll.
 	case app.Appeal != nil:
 		return new(enroll.Grant), nil // the edge knows its refusal
 	case standing.Applicant != nil:
+		refusal.Listed = true
 		refusal.Detail += "; to let this host in, run '" + applicant.Key.AdmitCommand() + "' at the core"
 	}
 	return nil, &rejection{refused, &refusal}

@@ -20,6 +20,8 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -139,6 +141,8 @@ func explainHandshake(err error) error {
 func explain(r *http.Response) error {
 	if cause := r.Header.Get(errorHeader); cause != "" {
 		if refusal := enroll.ParseRefusal(fmt.Sprintf("%.500s", cause)); refusal != nil && r.StatusCode == reasons[refused].status {
+			stated := &protocol.Error{Remark: cause, Reason: protocol.Reason(r.Header.Get(errcode.ReasonHeader))}
+			refusal.Listed = errcode.ReasonOf(stated) == errcode.HostListed
 			return refusal
 		}
 		return fmt.Errorf("%.500s", cause)

@@ -22,6 +22,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
@@ -278,6 +279,9 @@ func (s *Server) reject(w http.ResponseWriter, r *http.Request, rejected *reject
 	}
 	w.Header().Set("Connection", "close")
 	w.Header().Set(errorHeader, rejected.cause.Error())
+	if enroll.IsListed(rejected.cause) {
+		w.Header().Set(errcode.ReasonHeader, string(errcode.HostListed))
+	}
 	http.Error(w, rejected.cause.Error(), reasons[rejected.reason].status)
 }
 

@@ -103,10 +103,10 @@ func (l List) Ready() error {
 		l.find(func(p Problem) bool { return p.Role == "" && p.Severity == Refusing }))
 }
 
-// Failure returns the first Problem.Failure, or nil.
+// Failure returns the first Problem.Failure with its reason, or nil.
 func (l List) Failure() error {
 	if i := slices.IndexFunc(l, func(p Problem) bool { return p.Failure != "" }); i >= 0 {
-		return errors.New(l[i].Failure)
+		return failure{l[i]}
 	}
 	return nil
 }

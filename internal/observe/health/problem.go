@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/sluicemq/sluice/protocol"
 )
 
 // A Severity says how far a problem keeps a role from its work.
@@ -72,7 +74,15 @@ type Problem struct {
 	// Failure is the cause without the subject's name. It is set only if a configuration may be at fault: a reload
 	// after which a working subject has such a problem is rolled back.
 	Failure string `json:"-"`
+	// Reason is that of the error behind Failure, if it has one.
+	Reason protocol.Reason `json:"-"`
 }
+
+// A failure is the Failure of a problem as an error, whose reason errcode.ReasonOf finds.
+type failure struct{ problem Problem }
+
+func (f failure) Error() string                 { return f.problem.Failure }
+func (f failure) StatedReason() protocol.Reason { return f.problem.Reason }
 
 // Problemf returns a problem of this kind with a formatted cause. The cause says what has failed, and any error
 // follows after a colon, where Explain looks for it.

@@ -1,4 +1,4 @@
-// Package errcode tests errors for the response codes of the remoting protocol.
+// Package errcode has the reasons of errors, and tests errors for them and for the response codes of the remoting protocol.
 package errcode
 
 import (

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -62,7 +63,7 @@ func statusOf(err error) *rmqv2.Status {
 		if e.Remark != "" {
 			reason = e.Remark
 		}
-		if code == rmqv2.Code_FORBIDDEN && deniesUser(reason) {
+		if code == rmqv2.Code_FORBIDDEN && deniesUser(e) {
 			code = rmqv2.Code_UNAUTHORIZED
 		}
 	} else if errors.Is(err, remoting.ErrTooManyCalls) {
@@ -77,8 +78,9 @@ func statusOf(err error) *rmqv2.Status {
 
 // deniesUser reports whether a denial is about credentials or access rules, and not about the permission bits of a
 // topic, group or broker. Remoting has one code for both.
-func deniesUser(remark string) bool {
-	return strings.HasPrefix(remark, "User:") || strings.Contains(remark, " no user") || strings.Contains(remark, " must be signed")
+func deniesUser(err error) bool {
+	reason := errcode.ReasonOf(err)
+	return reason == errcode.Denied || reason == errcode.LoginRejected || reason == errcode.UserRequired
 }
 
 // text returns valid UTF-8. One invalid string would make a client reject the whole response.

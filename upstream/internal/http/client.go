@@ -20,7 +20,9 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/text/redact"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 const maxRedirects = 3
@@ -127,6 +129,11 @@ func (r *response) but(clause string) *response {
 }
 
 func (r *response) Error() string { return r.text }
+
+// StatedReason returns what a Sluice server has stated, for errcode.ReasonOf.
+func (r *response) StatedReason() protocol.Reason {
+	return protocol.Reason(r.header.Get(errcode.ReasonHeader))
+}
 
 func (r *response) ok() bool { return r.status < http.StatusMultipleChoices }
 

@@ -3,16 +3,18 @@ package rocketmq
 import (
 	"fmt"
 	"net"
-	"regexp"
 
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// loginRemark matches the remarks with which Sluice, Apache 5 and Apache 4 reject credentials. Their codes also
-// stand for a missing permission and other errors.
-var loginRemark = regexp.MustCompile(`the signature does not fit|requests must be signed here|User:\S+ is (disabled|not found)|` +
-	`[Cc]heck signature failed|username cannot be null|No acl config for|No accessKey is configured`)
+// rejectsLogin reports whether an error response rejects the credentials. Its code also stands for a missing permission
+// and other errors.
+func rejectsLogin(resp *protocol.Command) bool {
+	reason := errcode.ReasonOf(resp.Err())
+	return reason == errcode.LoginRejected || reason == errcode.ApacheLoginRejected
+}
 
 // A loginObserver tells a Link which servers accept the credentials. RocketMQ has no login; each request is signed.
 type loginObserver struct{ link *link.Link }
@@ -32,9 +34,9 @@ func (o loginObserver) observe(addr string, request protocol.RequestCode, resp *
 			o.link.Accepted(addr)
 		}
 	case protocol.NoPermission, protocol.SystemError:
-		if cause := responseError(resp).Error(); loginRemark.MatchString(cause) {
+		if rejectsLogin(resp) {
 			// Only the text is kept. A failed dial must not look like a response.
-			o.link.Revoked(addr, fmt.Errorf("%s has rejected the login: %.500s", addr, cause))
+			o.link.Revoked(addr, fmt.Errorf("%s has rejected the login: %.500s", addr, responseError(resp)))
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestLoginRemarks(t *testing.T) {
 		"User:edge has no permission to access Topic:orders from 10.0.0.1":                       false,
 		"topic[orders] is not writable (perm 4)":                                                 false,
 	} {
-		if loginRemark.MatchString(remark) != want {
+		if rejectsLogin(protocol.NewResponse(protocol.NoPermission, remark, nil, nil)) != want {
 			t.Errorf("%q counts as a rejected login: %t", remark, !want)
 		}
 	}
