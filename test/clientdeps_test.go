@@ -17,6 +17,7 @@ var clientDependencies = []string{
 	module + "/internal/net/fdlimit",
 	module + "/internal/net/prelogin",
 	module + "/internal/net/rawsocket",
+	module + "/internal/rocketmq/errcode",
 	module + "/internal/rocketmq/handler",
 	module + "/internal/rocketmq/lookup",
 	module + "/internal/rocketmq/queueepoch",
