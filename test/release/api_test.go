@@ -21,10 +21,12 @@ func TestGoAPI(t *testing.T) {
 	t.Parallel()
 	now := exportData(t, current)
 	// apidiff exits with 0 whatever it finds. Going back to the first release shows that it reports removed declarations.
-	if !strings.Contains(apidiff(t, now, exportData(t, releases[0])), "MasterChanged: removed") {
-		t.Error("apidiff would not report the removal of a method")
-	}
-	eachRelease(t, releases, func(t *testing.T, released *version) {
+	t.Run("reversed", func(t *testing.T) {
+		if !strings.Contains(apidiff(t, now, exportData(t, exactly(t, firstRelease))), "MasterChanged: removed") {
+			t.Error("apidiff would not report the removal of a method")
+		}
+	})
+	eachRelease(t, since(firstRelease), func(t *testing.T, released *version) {
 		found, known := slices.Collect(strings.Lines(apidiff(t, exportData(t, released), now))), releasedBreaks(t, released)
 		for _, line := range found {
 			if !slices.Contains(known, line) {
@@ -60,13 +62,13 @@ func releasedBreaks(t *testing.T, released *version) []string {
 
 // apidiff returns a line for each incompatible change between two results of exportData.
 func apidiff(t *testing.T, before, after map[string]string) string {
-	args := []string{"run", "-buildvcs=false", ".", module}
+	args := []string{".", module}
 	for _, files := range []map[string]string{before, after} {
 		text, err := json.Marshal(files)
 		check(t, err)
 		args = append(args, tempFile(t, "exports.json", string(text)))
 	}
-	report, err := tool("apidiff", "go", args...)
+	report, err := goTool("apidiff", "run", args...)
 	check(t, err)
 	return report
 }
@@ -75,7 +77,7 @@ func apidiff(t *testing.T, before, after map[string]string) string {
 // optional fields that the responses in TestRunningProcess omit, also in the internal types of fields.
 func TestJSONTags(t *testing.T) {
 	t.Parallel()
-	compare(t, releases, atLeast{1200, 1400, 1580, 1610}, func(t *testing.T, v *version) surface {
+	compare(t, since(firstRelease), atLeast{1200, 1400, 1580, 1610}, func(t *testing.T, v *version) surface {
 		s, files := surface{}, exportData(t, v)
 		packages := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
 		for path := range files {

@@ -12,17 +12,11 @@ import (
 	"testing"
 )
 
-// goTool runs a go command that compiles the version. All such commands have the same flags, so a package is
-// compiled once. Those of the dependencies and the working tree are the product's, so they are in the build cache.
-func (v *version) goTool(command string, args ...string) (string, error) {
-	// What only these tests use runs for seconds, and optimizing it takes longer than it saves.
-	unoptimized := module + "/..."
-	if v == current {
-		unoptimized = module + "/cmd/sluice"
-	}
-	return tool(v.source, "env", slices.Concat([]string{
+// goTool runs a go command in dir with the flags of the product's build. So the build cache already has the
+// dependencies, the working tree, and each released package that has not changed since, with all that it imports.
+func goTool(dir, command string, args ...string) (string, error) {
+	return tool(dir, "env", slices.Concat([]string{
 		"CGO_ENABLED=0", "go", command, "-trimpath", "-buildvcs=false", "-tags=grpcnotrace",
-		"-gcflags=" + unoptimized + "=-N -l -dwarf=false -c=1",
 	}, args)...)
 }
 
@@ -44,7 +38,7 @@ func (v *version) build(dir string) error {
 	}
 	v.binary = filepath.Join(dir, "sluice")
 	// Unlike 'go build', 'go run' keeps the linked program in the build cache.
-	_, err = v.goTool("run", "-overlay", overlayFile, "-exec", fmt.Sprintf("cp -t %q", dir), "./cmd/sluice")
+	_, err = goTool(v.source, "run", "-overlay", overlayFile, "-exec", fmt.Sprintf("cp -t %q", dir), "./cmd/sluice")
 	return err
 }
 
@@ -62,14 +56,14 @@ func exportData(t *testing.T, v *version) map[string]string {
 }
 
 func (v *version) listExports() (map[string]string, error) {
-	all, err := v.goTool("list", "-find", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")
+	all, err := goTool(v.source, "list", "-find", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...")
 	if err != nil {
 		return nil, err
 	}
 	importable := slices.DeleteFunc(strings.Fields(all), func(path string) bool {
 		return strings.Contains(path+"/", "/internal/") || path == testOnlyPackage
 	})
-	list, err := v.goTool("list", append([]string{"-export", "-f", "{{.ImportPath}} {{.Export}}"}, importable...)...)
+	list, err := goTool(v.source, "list", append([]string{"-export", "-f", "{{.ImportPath}} {{.Export}}"}, importable...)...)
 	files := map[string]string{}
 	for line := range strings.Lines(list) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")

@@ -75,13 +75,13 @@ func applyRetunedDefaults(s surface) {
 
 func TestConfigKeysAndDefaults(t *testing.T) {
 	t.Parallel()
-	shown := []map[*version]surface{compareConfig(t, releases, nil)}
+	shown := []map[*version]surface{compareConfig(t, since(firstRelease), nil)}
 	for _, file := range inputs(t, "*.yaml") {
 		t.Run(file.name, func(t *testing.T) { shown = append(shown, compareConfig(t, file.releases, nil, "-c", file.path)) })
 	}
 
 	// A key that is accepted and ignored shows only if the files give it two different values.
-	for _, released := range releases {
+	for _, released := range since(firstRelease) {
 		values := map[string][]string{}
 		for _, surfaces := range shown {
 			for name, value := range surfaces[released] {
@@ -128,7 +128,7 @@ func TestConfigVariablesAndSetFlags(t *testing.T) {
 		})
 	}
 	t.Run("comma-separated list and Kubernetes service links", func(t *testing.T) {
-		compareConfig(t, releases, []string{"SLUICE_ROLES=namesrv,broker", "SLUICE_SERVICE_HOST=127.0.0.1", "SLUICE_PORT_9800_TCP_PROTO=tcp"})
+		compareConfig(t, since(firstRelease), []string{"SLUICE_ROLES=namesrv,broker", "SLUICE_SERVICE_HOST=127.0.0.1", "SLUICE_PORT_9800_TCP_PROTO=tcp"})
 	})
 }
 
@@ -171,7 +171,7 @@ func TestBrokerConfAliases(t *testing.T) {
 			compareConfig(t, file.releases, nil, "-c", tempFile(t, "broker.properties", text))
 		})
 	}
-	for _, released := range releases {
+	for _, released := range since(firstRelease) {
 		for _, name := range releasedAliases(t, released) {
 			if !slices.Contains(tested[name], released) {
 				t.Errorf("no .conf file in testdata gives %s the property %s", released.name, name)
@@ -182,7 +182,7 @@ func TestBrokerConfAliases(t *testing.T) {
 
 func TestReleasedExamples(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, releases, func(t *testing.T, released *version) {
+	eachRelease(t, since(firstRelease), func(t *testing.T, released *version) {
 		for _, file := range releasedExamples(t, released) {
 			t.Run(filepath.Base(file), func(t *testing.T) {
 				current.run(t, "config", "check", file)

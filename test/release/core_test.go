@@ -21,7 +21,7 @@ var accessConfig = fmt.Sprintf("access: {authentication: true, authorization: tr
 // TestCoreUpgrade continues a released broker's store with the current binary.
 func TestCoreUpgrade(t *testing.T) {
 	t.Parallel()
-	eachUpgrade(t, releases, testCoreUpgrade)
+	eachUpgrade(t, since(firstRelease), testCoreUpgrade)
 }
 
 func testCoreUpgrade(t *testing.T, released *version, how shutdown) {

@@ -2,6 +2,8 @@
 //
 //	go test -tags release -count=1 ./test/release
 //
+// With -short, it builds and checks only the newest release.
+//
 // Interfaces keep working: the Go API, commands, flags, configuration, routes, request codes, JSON
 // fields and metrics. These tests observe all versions in the same way. Everything observed in a
 // release must be unchanged in the working tree; additions pass. Where a test needs written input,

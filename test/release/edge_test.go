@@ -16,7 +16,7 @@ import (
 // stores with one or both of them upgraded.
 func TestEdgeUpgrade(t *testing.T) {
 	t.Parallel()
-	eachLinkUpgrade(t, releases, func(t *testing.T, released *version, how shutdown, next linkVersions) {
+	eachLinkUpgrade(t, since(firstRelease), func(t *testing.T, released *version, how shutdown, next linkVersions) {
 		testEdgeUpgrade(t, released, how.stop, next.edge, next.core)
 	})
 }

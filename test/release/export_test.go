@@ -12,7 +12,7 @@ import (
 
 func TestReleasedExportIsImported(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, releases, testExportIsImported)
+	eachRelease(t, since(firstRelease), testExportIsImported)
 }
 
 func testExportIsImported(t *testing.T, released *version) {

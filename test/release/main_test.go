@@ -55,7 +55,7 @@ func buildVersions(dir string) (err error) {
 	if err := current.build(dir); err != nil {
 		return err
 	}
-	for _, v := range releases {
+	for _, v := range since(firstRelease) {
 		if v.source, err = extract(current.source, v.commit); err != nil {
 			return err
 		}

@@ -9,14 +9,15 @@ import (
 	"testing"
 )
 
-// unmanagedRelease returns the release that enrolls edges, and knows no calls from the core.
-func unmanagedRelease() *version { return since(thirdRelease)[0] }
+// unmanagedRelease enrolls edges, and knows no calls from the core.
+const unmanagedRelease = thirdRelease
 
 func TestReleasedEdgeIsTooOldToManage(t *testing.T) {
 	t.Parallel()
+	released := exactly(t, unmanagedRelease)
 	c := startGatewayCore(t, current)
-	e := c.enroll(unmanagedRelease(), "plant-7")
-	e.start(unmanagedRelease())
+	e := c.enroll(released, "plant-7")
+	e.start(released)
 	c.awaitListed(current, `plant-7 +online .* too old`)
 
 	c.expectFailure("edge plant-7 is too old", "status", "--edge", "plant-7")
@@ -37,12 +38,13 @@ func TestReleasedEdgeIsTooOldToManage(t *testing.T) {
 
 func TestManagedEdgeWorksWithReleasedCore(t *testing.T) {
 	t.Parallel()
-	c := startGatewayCore(t, unmanagedRelease())
+	released := exactly(t, unmanagedRelease)
+	c := startGatewayCore(t, released)
 	e := c.enroll(current, "plant-7")
 	e.start(current, "--set", "sidecar.remote=manage")
 	e.post("readings", "forwarded")
 	connect(t, c.broker, admin).expect("readings", "forwarded")
-	c.awaitListed(unmanagedRelease(), `plant-7 +online `) // without a report, the state is "unreported"
+	c.awaitListed(released, `plant-7 +online `) // without a report, the state is "unreported"
 	e.awaitDelivered()
 
 	c.expectFailure("no broker can call edges", "status", "--edge", "plant-7")

@@ -24,7 +24,7 @@ const firstRelease, secondRelease, thirdRelease, fourthRelease = "e2f743b", "72f
 // current is the working tree.
 var current = &version{name: "current"}
 
-// A version is a source tree and the binary built from it. TestMain sets the paths.
+// A version is a source tree and the binary built from it. TestMain sets the paths of those that it builds.
 type version struct {
 	name, commit   string
 	source, binary string
@@ -38,13 +38,32 @@ type version struct {
 
 func release(commit string) *version { return &version{name: commit[:7], commit: commit} }
 
-// since returns the named release and all later ones.
+func indexOf(name string) int {
+	return slices.IndexFunc(releases, func(v *version) bool { return v.name == name })
+}
+
+// since returns the releases to test from the named one on. With -short, that is only the newest.
 func since(name string) []*version {
-	return releases[slices.IndexFunc(releases, func(v *version) bool { return v.name == name }):]
+	if testing.Short() {
+		return releases[len(releases)-1:]
+	}
+	return releases[indexOf(name):]
+}
+
+// exactly returns the named release. It skips the test if -short leaves that release out.
+func exactly(t *testing.T, name string) *version {
+	t.Helper()
+	released := since(name)[0]
+	if released.name != name {
+		t.Skipf("-short does not build the release %s", name)
+	}
+	return released
 }
 
 // includes reports whether v is the named release or a later version.
-func (v *version) includes(name string) bool { return v == current || slices.Contains(since(name), v) }
+func (v *version) includes(name string) bool {
+	return v == current || indexOf(v.name) >= indexOf(name)
+}
 
 // eachRelease runs a parallel subtest for each of some releases.
 func eachRelease(t *testing.T, some []*version, test func(t *testing.T, released *version)) {

@@ -20,7 +20,7 @@ import (
 // and the JSON fields of responses and of command output.
 func TestRunningProcess(t *testing.T) {
 	t.Parallel()
-	compare(t, releases, atLeast{1000, 5000, 6400, 7000}, func(t *testing.T, v *version) surface {
+	compare(t, since(firstRelease), atLeast{1000, 5000, 6400, 7000}, func(t *testing.T, v *version) surface {
 		s := startScenario(t, v)
 		s.produceAndConsume()
 		s.causeProblems()

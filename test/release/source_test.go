@@ -78,7 +78,7 @@ func releasedAliases(t *testing.T, released *version) []string {
 
 // releasedRequestCodes returns the codes of all releases.
 func releasedRequestCodes(t *testing.T) (codes []int) {
-	for _, released := range releases {
+	for _, released := range since(firstRelease) {
 		text := strings.Join(releasedGoFiles(t, released, "protocol"), "")
 		for _, number := range requireAtLeast(t, released, atLeast{150}, submatches(text, `RequestCode = (-?\d+)`)) {
 			code, err := strconv.Atoi(number)

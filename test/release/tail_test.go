@@ -17,7 +17,7 @@ import (
 // rotated while no sidecar runs.
 func TestTailUpgrade(t *testing.T) {
 	t.Parallel()
-	eachUpgrade(t, releases, func(t *testing.T, released *version, how shutdown) {
+	eachUpgrade(t, since(firstRelease), func(t *testing.T, released *version, how shutdown) {
 		log, read := filepath.Join(t.TempDir(), "app.log"), numbered("read", 3)
 		lines := strings.Join(read, "\n") + "\n"
 		appendFile(t, log, lines+"unfinished")
