@@ -75,7 +75,7 @@ func TestRunningRolloutUpgrade(t *testing.T) {
 // TestOverlayWithRenamedKeysReachesAReleasedEdge uses a released core too, because any master may send the order.
 func TestOverlayWithRenamedKeysReachesAReleasedEdge(t *testing.T) {
 	t.Parallel()
-	const overlay = "sidecar:\n  inputs.http.limits: {messages: 77}\n  routes: [{topics: ['*'], upstream: hub, set: [site=a]}]\n"
+	const overlay = "sidecar:\n  inputs.http.limits: {messages: 77}\n  routes: [{topics: [readings], upstream: hub, set: [site=a]}]\n"
 	eachRelease(t, since(fourthRelease), func(t *testing.T, released *version) {
 		c := startGatewayCore(t, released)
 		c.enrollManaged(released, "shop-1").start(released)
