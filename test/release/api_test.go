@@ -77,7 +77,7 @@ func apidiff(t *testing.T, before, after map[string]string) string {
 // optional fields that the responses in TestRunningProcess omit, also in the internal types of fields.
 func TestJSONTags(t *testing.T) {
 	t.Parallel()
-	compare(t, since(firstRelease), atLeast{1200, 1400, 1580, 1610}, func(t *testing.T, v *version) surface {
+	compare(t, since(firstRelease), atLeast{1200, 1400, 1580, 1610, 1670}, func(t *testing.T, v *version) surface {
 		s, files := surface{}, exportData(t, v)
 		packages := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
 		for path := range files {

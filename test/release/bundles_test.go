@@ -23,12 +23,12 @@ func TestDeadLetterBundlesUpgrade(t *testing.T) {
 		replayed := e.bundles()[0]
 		e.control.call("POST /v1/dlq/replay", fmt.Sprintf(`{"ids":[%d]}`, replayed.ID))
 		await(t, "the first messages to leave the replayed bundle", func() bool { return e.bundles()[0].Offset > replayed.Offset })
-		letters, edgeID := e.deadLetters(), e.awaitStatus("the id", func(edgeStatus) bool { return true }).Edge
+		letters, edgeID := e.control.deadLetters(), e.awaitStatus("the id", func(edgeStatus) bool { return true }).Edge
 		how.stop(e.Child)
 		e.expectFiles("dead-letters/*.bundle", "dead-letters/*.folded")
 
 		e.start(current)
-		if got := e.deadLetters(); !slices.Equal(got, letters) {
+		if got := e.control.deadLetters(); !slices.Equal(got, letters) {
 			t.Fatalf("the dead letters are %+v, want %+v", got, letters)
 		}
 		c.editConfig("max_message: 8KiB", "max_message: 64KiB")
@@ -67,5 +67,5 @@ func (e *edge) causeBundles(topic string, n int) (bodies []string) {
 }
 
 func (e *edge) bundles() []deadLetter {
-	return slices.DeleteFunc(e.deadLetters(), func(l deadLetter) bool { return l.More == 0 })
+	return slices.DeleteFunc(e.control.deadLetters(), func(l deadLetter) bool { return l.More == 0 })
 }

@@ -113,6 +113,13 @@ func (c *client) send(topic, body string, properties ...string) (receipt protoco
 	return receipt
 }
 
+func (c *client) sendAll(topic string, bodies ...string) {
+	c.t.Helper()
+	for _, body := range bodies {
+		c.send(topic, body)
+	}
+}
+
 // pull returns the next messages from an offset on, waiting up to a second for the first.
 func (c *client) pull(topic string, offset int) (messages []message.Message) {
 	c.t.Helper()

@@ -14,7 +14,7 @@ import (
 func TestRequestCodes(t *testing.T) {
 	t.Parallel()
 	codes := releasedRequestCodes(t)
-	compare(t, since(firstRelease), atLeast{200, 220, 235, 246}, func(t *testing.T, v *version) surface {
+	compare(t, since(firstRelease), atLeast{200, 220, 235, 246, 250}, func(t *testing.T, v *version) surface {
 		c := newCore(t, "")
 		c.start(v)
 		defer c.Stop()

@@ -3,9 +3,14 @@
 package release
 
 import (
+	"math"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // TestCompressedBacklogUpgrade fills a released edge during an outage, until it compresses its oldest messages.
@@ -18,11 +23,18 @@ func TestCompressedBacklogUpgrade(t *testing.T) {
 		backlog := e.fillUntilCompressed("readings")
 		edgeID := e.awaitStatus("the backlog", func(s edgeStatus) bool { return s.Backlog == len(backlog) }).Edge
 		how.stop(e.Child)
-		e.expectFiles("held/*.z")
+		if released.includes(fifthRelease) {
+			e.expectColumnarBlock()
+		} else {
+			e.expectFiles("held/*.z")
+		}
 
 		e.start(current, smallStore...)
 		e.awaitStatus("the compressed backlog", func(s edgeStatus) bool { return s.Backlog == len(backlog) && s.Spool.CompressedBytes > 0 })
 		stored := connect(t, e.rocketmq, admin).expect("readings", backlog...)
+		if released.includes(fifthRelease) {
+			connect(t, e.rocketmq, admin).expectFoundByID(stored[0])
+		}
 		c.start(current)
 		broker := connect(t, c.broker, admin)
 		broker.createTopics(1, "readings")
@@ -33,6 +45,28 @@ func TestCompressedBacklogUpgrade(t *testing.T) {
 		e.Stop()
 		current.run(t, "spool", "verify", filepath.Join(e.data, "sidecar"))
 	})
+}
+
+// expectColumnarBlock checks that the oldest messages are in a file of version 2, and in its columnar form.
+func (e *edge) expectColumnarBlock() {
+	e.t.Helper()
+	const flagAt = 8 // after the magic number: the highest byte of the length of the records
+	path := e.expectFiles("held/00000000000000000000-*.z2")[0]
+	if _, block, found := strings.Cut(readFile(e.t, path), "SLZ\x01"); !found || block[flagAt]&0x80 == 0 {
+		e.t.Fatalf("%s does not begin with a columnar block", path)
+	}
+}
+
+// expectFoundByID searches for a message by its unique key. In a compressed backlog, that reads the Bloom filters.
+func (c *client) expectFoundByID(want message.Message) {
+	c.t.Helper()
+	id, _ := want.Property(message.PropertyUniqueKey)
+	query := &protocol.QueryMessageRequest{Topic: string(want.Topic), Key: id, MaxNum: 10, EndTimestamp: math.MaxInt64}
+	var got message.Message
+	check(c.t, message.Decode(c.call(protocol.QueryMessage, query, nil).Body, &got))
+	if got.PhysicalOffset != want.PhysicalOffset {
+		c.t.Errorf("the id %s leads to log offset %d, want %d", id, got.PhysicalOffset, want.PhysicalOffset)
+	}
 }
 
 // smallStore has the flags that limit an edge's store to eight segments.

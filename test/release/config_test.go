@@ -99,9 +99,9 @@ func TestConfigKeysAndDefaults(t *testing.T) {
 
 var (
 	// elementName matches the index in a list or the name in a table, and what precedes it.
-	elementName = regexp.MustCompile(`(\[)\d+|^(sidecar\.(?:upstreams|downlinks)\.)\w+`)
+	elementName = regexp.MustCompile(`(\[)\d+|^((?:sidecar|broker)\.(?:upstreams|downlinks)\.)\w+`)
 	// singleValued matches the keys for which only the default is valid, and a required secret, which is always printed masked.
-	singleValued = regexp.MustCompile(`^sidecar\.(doors\.tail\.limits\.client_\w+|replication\.(protocol|classic_allow)|upstreams\.\*\.headers\[\*\]\.value)$`)
+	singleValued = regexp.MustCompile(`^sidecar\.(doors\.tail\.limits\.client_\w+|replication\.(protocol|classic_allow))$|\.upstreams\.\*\.headers\[\*\]\.value$`)
 )
 
 func TestConfigVariablesAndSetFlags(t *testing.T) {

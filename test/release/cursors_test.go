@@ -4,6 +4,7 @@ package release
 
 import (
 	"fmt"
+	"net/url"
 	"slices"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
+	"github.com/sluicemq/sluice/internal/testing/pgtest"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -80,6 +82,47 @@ func TestHTTPCursorUpgrade(t *testing.T) {
 		e.post("readings", "after")
 		connect(t, hub.rocketmq, admin).expect("readings", slices.Concat(forwarded, unacknowledged, backlog, []string{"after"})...)
 		e.awaitDelivered()
+	})
+}
+
+func TestPostgresCursorUpgrade(t *testing.T) {
+	t.Parallel()
+	eachUpgrade(t, since(fifthRelease), func(t *testing.T, released *version, how shutdown) {
+		database := pgtest.Start(t, loopback(t))
+		address, err := url.Parse(database.URL())
+		check(t, err)
+		link := startProxy(t, address.Host, anyBytes, "")
+		address.Host = link.address
+		e := newForwardingEdge(t, "postgres", address.String())
+		e.editConfig("kind: postgres", "kind: postgres, table: readings")
+		forwarded, unacknowledged, backlog := numbered("forwarded", 10), numbered("unacknowledged", 10), numbered("backlog", 10)
+		e.start(released)
+		e.post("readings", forwarded...)
+		e.awaitBacklog(0)
+
+		// The response to the next transaction with rows is the first that is lost.
+		database.SetHook(func(_ string, rows []pgtest.Row) string {
+			if len(rows) > 0 {
+				link.dropResponses.Store(true)
+			}
+			return ""
+		})
+		e.post("readings", unacknowledged...)
+		await(t, "an unacknowledged row", func() bool { return len(database.Rows()) > len(forwarded) })
+		database.Stop()
+		e.post("readings", backlog...)
+		e.awaitBacklog(len(unacknowledged) + len(backlog))
+		how.stop(e.Child)
+
+		database.SetHook(nil)
+		link.dropResponses.Store(false)
+		database.Restart()
+		e.start(current)
+		e.post("readings", "after")
+		e.awaitDelivered()
+		if got, want := bodiesOf(database.Rows()), slices.Concat(forwarded, unacknowledged, backlog, []string{"after"}); !slices.Equal(got, want) {
+			t.Errorf("the table has %.16q, want %.16q", got, want)
+		}
 	})
 }
 

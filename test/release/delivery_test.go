@@ -3,6 +3,7 @@
 package release
 
 import (
+	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -85,6 +86,37 @@ func TestReleasedPositionsRevealALoss(t *testing.T) {
 	}
 }
 
+// TestCursorProgressUpgrade kills a released edge between a delivery and the next save of its cursors. A plain HTTP
+// server has no cursor, so only cursors.progress keeps the next version from sending the message again.
+func TestCursorProgressUpgrade(t *testing.T) {
+	t.Parallel()
+	eachRelease(t, since(fifthRelease), func(t *testing.T, released *version) {
+		d := newDelivery(t, upstreamKind{start: startHTTPHub}, released)
+		d.deliver(released, early...)
+		d.Stop()
+		// The periodic save may come before a kill. The next run then delivers one more message.
+		await(t, "a kill before the save of the cursors", func() bool {
+			d.startAndPost(released, []string{fmt.Sprint("late-", len(d.posted))})
+			await(t, "the progress of the cursor", func() bool { return d.progress() == len(d.posted) || d.cursorIsSaved() })
+			d.Kill()
+			return !d.cursorIsSaved()
+		})
+
+		d.deliver(current, "upgraded")
+		d.expectAllOnce()
+	})
+}
+
+// progress returns the highest offset in the slots of a released cursors.progress.
+func (d *delivery) progress() (offset int) {
+	const slotBytes, offsetAt = 64, 24
+	slots, _ := os.ReadFile(filepath.Join(d.data, "sidecar", "cursors.progress")) // fails until the first move
+	for ; len(slots) >= slotBytes; slots = slots[slotBytes:] {
+		offset = max(offset, int(binary.BigEndian.Uint64(slots[offsetAt:])))
+	}
+	return offset
+}
+
 // A delivery is an edge that forwards the topic readings to one upstream.
 type delivery struct {
 	*edge
@@ -112,11 +144,14 @@ func (d *delivery) startAndPost(v *version, bodies []string) {
 func (d *delivery) deliver(v *version, bodies ...string) {
 	d.t.Helper()
 	d.startAndPost(v, bodies)
-	await(d.t, "the saved cursor", func() bool {
-		cursors, _ := positions.Read(os.ReadFile, filepath.Join(d.data, "sidecar")) // fails until the first save
-		return slices.ContainsFunc(cursors, func(c positions.Position) bool {
-			return c.Name == "hub" && c.Topic == "readings" && c.Offset == int64(len(d.posted))
-		})
+	await(d.t, "the saved cursor", d.cursorIsSaved)
+}
+
+// cursorIsSaved reports whether the saved cursor has passed all posted messages.
+func (d *delivery) cursorIsSaved() bool {
+	cursors, _ := positions.Read(os.ReadFile, filepath.Join(d.data, "sidecar")) // fails until the first save
+	return slices.ContainsFunc(cursors, func(c positions.Position) bool {
+		return c.Name == "hub" && c.Topic == "readings" && c.Offset == int64(len(d.posted))
 	})
 }
 

@@ -61,7 +61,7 @@ func testEdgeUpgrade(t *testing.T, released *version, stop func(*harness.Child),
 		return s.DeadLetters.Messages == 2 && s.Backlog == 0 && s.Gaps.Records == 1 && s.Gaps.Waiting == 0
 	})
 	e.awaitDownlink()
-	letters := e.deadLetters()
+	letters := e.control.deadLetters()
 	e.awaitSavedOffset("sidecar", "display")
 
 	// Messages that only the core knows to have arrived, then messages that were never sent.
@@ -98,7 +98,7 @@ func testEdgeUpgrade(t *testing.T, released *version, stop func(*harness.Child),
 	broker.send("commands", "after")
 	local.expect("commands", "waiting", "after")
 
-	if got := e.deadLetters(); len(got) != 2 || !slices.Equal(got, letters) {
+	if got := e.control.deadLetters(); len(got) != 2 || !slices.Equal(got, letters) {
 		t.Fatalf("the dead letters are %+v, want %+v", got, letters)
 	}
 	e.post("orders", "still blocked")
@@ -137,6 +137,6 @@ type deadLetter struct {
 	More, Last                          int64 // of a bundle
 }
 
-func (e *edge) deadLetters() []deadLetter {
-	return decode[[]deadLetter](e.t, e.control.call("POST /v1/dlq/list", "{}"))
+func (e endpoint) deadLetters() []deadLetter {
+	return decode[[]deadLetter](e.t, e.call("POST /v1/dlq/list", "{}"))
 }

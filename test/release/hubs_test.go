@@ -24,6 +24,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
+	"github.com/sluicemq/sluice/internal/testing/pgtest"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -50,6 +51,7 @@ var upstreamKinds = []upstreamKind{
 	{name: "mqtt", start: startMQTTHub, since: thirdRelease},
 	{name: "http", start: startHTTPHub, since: thirdRelease},
 	{name: "http input", start: startSidecarHub, since: thirdRelease, positionsSince: thirdRelease, hasCursor: true},
+	{name: "postgres", start: startPostgresHub, since: fifthRelease, positionsSince: fifthRelease, hasCursor: true},
 }
 
 // A hub is a running upstream with the topic readings.
@@ -77,9 +79,7 @@ func (n reservedPorts) Listen(address string) (net.Listener, error) {
 
 func startSluiceHub(t *testing.T, released *version) hub {
 	c := newCore(t, "")
-	c.start(released)
-	connect(t, c.broker, admin).createTopics(1, "readings")
-	c.awaitRoutes("readings")
+	c.startHub(released)
 	return processHub(&c.process, fmt.Sprintf("kind: rocketmq, namesrv: [%q]", c.namesrv), c.broker, func() {
 		c.start(released)
 		c.awaitRoutes("readings")
@@ -181,6 +181,21 @@ func startMQTTHub(t *testing.T, _ *version) hub {
 	}
 }
 
+func startPostgresHub(t *testing.T, _ *version) hub {
+	s := pgtest.Start(t, loopback(t))
+	return hub{
+		settings: fmt.Sprintf("kind: postgres, url: %q, table: readings", s.URL()), stop: s.Stop, start: s.Restart, backUp: s.BackUp,
+		stored: func() []string { return bodiesOf(s.Rows()) },
+	}
+}
+
+func bodiesOf(rows []pgtest.Row) (bodies []string) {
+	for _, row := range rows {
+		bodies = append(bodies, string(row.Body))
+	}
+	return bodies
+}
+
 // A bodyLog is the store of a mock server.
 type bodyLog struct {
 	mu     sync.Mutex
@@ -220,7 +235,7 @@ func mockHub(t *testing.T, settings string, log *bodyLog, serve func() (stop fun
 
 func startHTTPHub(t *testing.T, _ *version) hub {
 	address, log := harness.FreeAddr(t), new(bodyLog)
-	body := regexp.MustCompile(`(early|waiting)-\d|(up|down)graded`)
+	body := regexp.MustCompile(`(early|late|waiting)-\d+|(up|down)graded`)
 	return mockHub(t, fmt.Sprintf(`kind: http, url: "http://%s/events"`, address), log, func() func() {
 		listener, err := net.Listen("tcp", address)
 		check(t, err)

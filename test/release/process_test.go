@@ -122,6 +122,20 @@ func (p *process) awaitSaved(file, want string) {
 	})
 }
 
+// expectFilesIn checks that a store has a file for each pattern, and returns the paths of all matches.
+func (p *process) expectFilesIn(store string, patterns ...string) (paths []string) {
+	p.t.Helper()
+	for _, pattern := range patterns {
+		found, err := filepath.Glob(filepath.Join(p.data, store, pattern))
+		check(p.t, err)
+		if len(found) == 0 {
+			p.t.Fatalf("the store has no file %s", pattern)
+		}
+		paths = append(paths, found...)
+	}
+	return paths
+}
+
 // A core is a name server and a broker. Its segments are small, so that a test fills several.
 type core struct {
 	process
@@ -236,16 +250,9 @@ func (e *edge) post(topic string, bodies ...string) {
 	e.http.call("POST /v1/topics/"+topic+"/messages", batch.String())
 }
 
-// expectFiles checks that the stopped edge's store has a file for each pattern.
-func (e *edge) expectFiles(patterns ...string) {
+func (e *edge) expectFiles(patterns ...string) []string {
 	e.t.Helper()
-	for _, pattern := range patterns {
-		found, err := filepath.Glob(filepath.Join(e.data, "sidecar", pattern))
-		check(e.t, err)
-		if len(found) == 0 {
-			e.t.Fatalf("the store has no file %s", pattern)
-		}
-	}
+	return e.expectFilesIn("sidecar", patterns...)
 }
 
 // edgeStatus is the part of GET /v1/status that the tests wait for.

@@ -16,10 +16,17 @@ var releases = []*version{
 	release("72ff3343e968bab6e127cbe0721bb7d789afafe0"),
 	release("f62e4ffe3527e0670140dd99fa3e77d3dfd9662d"),
 	release("a7914e740e081400095d9b80c9ec1ed48c74ad9c"),
+	release("df327a91c7e7aca86ebc91818b76f7c746e43926"),
 }
 
 // The names of the releases that tests refer to.
-const firstRelease, secondRelease, thirdRelease, fourthRelease = "e2f743b", "72ff334", "f62e4ff", "a7914e7"
+const (
+	firstRelease  = "e2f743b"
+	secondRelease = "72ff334"
+	thirdRelease  = "f62e4ff"
+	fourthRelease = "a7914e7"
+	fifthRelease  = "df327a9"
+)
 
 // current is the working tree.
 var current = &version{name: "current"}

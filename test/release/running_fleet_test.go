@@ -66,6 +66,9 @@ func (s *scenario) manageEdge() {
 	record("edge apply --edges shop-* --wave 2 --allow-drop --yes", overlay)
 	record("edge apply --edges shop-* --no-wait --yes", tempFile(s.t, "overlay.yaml", unfitOverlay))
 	await(s.t, "the stop of the roll-out", func() bool { return c.rollouts(s.version)[0].Stop.Edge == "shop-1" })
+	control := c.control()
+	control.name = "managing core"
+	s.recordHealthy(func() { s.seen.addMetrics(control.name, s.request(control, http.StatusOK, "GET /metrics", "")) })
 	record("edge update shop-1 --topics readings --rate 1MiB")
 	refused := c.refuse(s.version, "refused")
 	record("edge list --rights")

@@ -20,7 +20,7 @@ import (
 // and the JSON fields of responses and of command output.
 func TestRunningProcess(t *testing.T) {
 	t.Parallel()
-	compare(t, since(firstRelease), atLeast{1000, 5000, 6400, 7000}, func(t *testing.T, v *version) surface {
+	compare(t, since(firstRelease), atLeast{1000, 5000, 6400, 7000, 8300}, func(t *testing.T, v *version) surface {
 		s := startScenario(t, v)
 		s.produceAndConsume()
 		s.causeProblems()
@@ -44,6 +44,11 @@ func TestRunningProcess(t *testing.T) {
 			s.manageEdge()
 			s.forgetBroker()
 		}
+		if v.includes(fifthRelease) {
+			s.useCoreAPI()
+			s.commandEdge()
+			s.skipMessage()
+		}
 		if v != current {
 			s.checkComplete()
 		}
@@ -54,7 +59,7 @@ func TestRunningProcess(t *testing.T) {
 // checkComplete checks the scenario against the metrics and routes of its release.
 func (s *scenario) checkComplete() {
 	for _, name := range releasedMetrics(s.t, s.version) {
-		if !slices.ContainsFunc([]string{"http", "edge admin", "core admin", "master", "slave", "controller", "gateway", "full edge"}, func(listener string) bool {
+		if !slices.ContainsFunc([]string{"http", "edge admin", "core admin", "master", "slave", "controller", "gateway", "full edge", "managing core"}, func(listener string) bool {
 			return s.seen[listener+" metric sluice_"+name] != ""
 		}) {
 			s.t.Errorf("the scenario does not produce the metric sluice_%s", name)

@@ -147,7 +147,7 @@ func releasedRoutes(t *testing.T, released *version) []string {
 	return requireAtLeast(t, released, atLeast{27, 55, 60, 70}, routes)
 }
 
-// releasedKeys returns all configuration keys, with * for the name or index of an element.
+// releasedKeys returns all configuration keys under their original names, with * for the name or index of an element.
 func releasedKeys(t *testing.T, released *version) []string {
 	structs := map[string]*ast.StructType{}
 	for _, text := range releasedGoFiles(t, released, "configs") {
@@ -169,7 +169,7 @@ func releasedKeys(t *testing.T, released *version) []string {
 			walk(key+"[*]", typ.Elt)
 		case *ast.Ident:
 			if structs[typ.Name] == nil {
-				keys = append(keys, strings.TrimSuffix(key[1:], "[*]")) // a list of strings is one value
+				keys = append(keys, originalNames.Replace(strings.TrimSuffix(key[1:], "[*]"))) // a list of strings is one value
 				return
 			}
 			for _, field := range structs[typ.Name].Fields.List {
