@@ -4,6 +4,7 @@ package release
 
 import (
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -33,6 +34,10 @@ func TestCompressedBacklogUpgrade(t *testing.T) {
 		e.awaitStatus("the compressed backlog", func(s edgeStatus) bool { return s.Backlog == len(backlog) && s.Spool.CompressedBytes > 0 })
 		stored := connect(t, e.rocketmq, admin).expect("readings", backlog...)
 		if released.includes(fifthRelease) {
+			// The key index may still list compressed messages. A rebuilt one leaves the search to the Bloom filters.
+			e.Stop()
+			check(t, os.RemoveAll(e.expectFiles("keyindex")[0]))
+			e.start(current, smallStore...)
 			connect(t, e.rocketmq, admin).expectFoundByID(stored[0])
 		}
 		c.start(current)
@@ -57,7 +62,7 @@ func (e *edge) expectColumnarBlock() {
 	}
 }
 
-// expectFoundByID searches for a message by its unique key. In a compressed backlog, that reads the Bloom filters.
+// expectFoundByID searches for a message by its unique key.
 func (c *client) expectFoundByID(want message.Message) {
 	c.t.Helper()
 	id, _ := want.Property(message.PropertyUniqueKey)
