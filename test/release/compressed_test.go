@@ -3,6 +3,7 @@
 package release
 
 import (
+	"errors"
 	"math"
 	"os"
 	"path/filepath"
@@ -23,6 +24,10 @@ func TestCompressedBacklogUpgrade(t *testing.T) {
 		e.start(released, smallStore...)
 		backlog := e.fillUntilCompressed("readings")
 		edgeID := e.awaitStatus("the backlog", func(s edgeStatus) bool { return s.Backlog == len(backlog) }).Edge
+		await(t, "the deletion of the first segment, which leaves only its compressed copy", func() bool {
+			_, err := os.Stat(filepath.Join(e.data, "sidecar", "commitlog", "00000000000000000000"))
+			return errors.Is(err, os.ErrNotExist)
+		})
 		how.stop(e.Child)
 		if released.includes(fifthRelease) {
 			e.expectColumnarBlock()
