@@ -16,12 +16,24 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 )
 
-// TestScaleSidecarTopics measures the peak anonymous memory of a sidecar that forwards a message from
-// every queue of many topics while its status and metrics are polled. It covers three processes: the
-// first one, one after kill -9 and one after a clean stop, each from its first response to its end.
+// TestScaleSidecarTopics limits the peak anonymous memory of a sidecar with many topics.
+//
+// No fixed limit can hold for any number of queues. In a heap profile, an idle queue has 1.5 KB of live data, spread over
+// the spool, its stream, its forwarder and its delivery state. A backlog adds 0.7 KB, and reports in progress 0.4 KB.
+// Up to includedQueues, that fits below the Go runtime's soft limit. Beyond it, the garbage collector's headroom
+// adds up to half, which makes bytesPerQueue.
 func TestScaleSidecarTopics(t *testing.T) {
-	const limit = 96e6
-	count := setting(t, "SCALE_SIDECAR_TOPICS", 10_000)
+	const baseLimit, includedQueues, bytesPerQueue = 96e6, 16_000, 4000
+	for _, count := range []int64{includedQueues / topicQueues, setting(t, "SCALE_SIDECAR_TOPICS", 10_000)} {
+		limit := baseLimit + max(count*topicQueues-includedQueues, 0)*bytesPerQueue
+		t.Run(fmt.Sprint(count), func(t *testing.T) { forwardTopics(t, count, limit) })
+	}
+}
+
+// forwardTopics has a sidecar forward a message from every queue of count topics while its status and metrics are
+// polled. It limits the peak anonymous memory of three processes: the first one, one after kill -9 and one after
+// a clean stop, each from its first response to its end.
+func forwardTopics(t *testing.T, count, limit int64) {
 	core := harness.NewServer(t, t.TempDir(), "flush: async")
 	core.Start()
 	edge := harness.NewEdge(t, t.TempDir(), core.Namesrv, "flush: async", "backoff: {min: 50ms, max: 100ms}")
