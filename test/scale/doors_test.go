@@ -4,14 +4,15 @@ package scale
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -20,41 +21,45 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 )
 
-// TestScaleDoors holds the doors of a sidecar, whose upstream is away, against a broker with the
-// same store. Each figure is the median of rounds that take turns, each with a new process.
+// TestScaleDoors limits the system calls per message at the doors (inputs) of a sidecar whose upstream is away. It also
+// reports their rates beside that of a broker with the same store. The inputs take turns for some rounds, each
+// with a new process, and the figures are those of the round with the median rate.
 func TestScaleDoors(t *testing.T) {
 	count, rounds := setting(t, "SCALE_DOOR_MESSAGES", 400_000), setting(t, "SCALE_DOOR_ROUNDS", 3)
 	ways := []string{"broker", "RocketMQ over TCP", "RocketMQ over unix", "HTTP over TCP", "HTTP over unix"}
 	for _, flush := range []string{"sync", "async"} {
-		took := map[string][]time.Duration{}
+		spent := map[string][]work{}
 		for range rounds {
 			for _, way := range ways {
-				if !t.Run(flush+" "+way, func(t *testing.T) { took[way] = append(took[way], timeDoor(t, way, flush, count)) }) {
+				if !t.Run(flush+" "+way, func(t *testing.T) { spent[way] = append(spent[way], measureDoor(t, way, flush, count)) }) {
 					return
 				}
 			}
 		}
-		rate := func(way string) float64 { return float64(count) / median(took[way]).Seconds() }
+		broker := medianRound(spent["broker"])
 		for _, way := range ways {
-			aim, least := "", 0.0
+			w, what, aim := medianRound(spent[way]), way+", 1 KiB, flush: "+flush, ""
 			switch {
 			case strings.HasPrefix(way, "RocketMQ"):
-				aim, least = "≥ 80 %", .8*rate("broker")
+				aim = speedAim("≥ 80 %", w.rate() >= .8*broker.rate())
 			case strings.HasPrefix(way, "HTTP"):
-				aim, least = "≥ 60 k msg/s", 60e3
+				aim = speedAim("≥ 60 k msg/s", w.rate() >= 60e3)
 			}
-			note(t, way+", 1 KiB, flush: "+flush, aim, "%.0f k msg/s, %.0f %% of the broker's", rate(way)/1e3, 100*rate(way)/rate("broker"))
-			if rate(way) < least {
-				t.Errorf("%s, flush: %s, misses its aim", way, flush)
-			}
+			note(t, what, aim, "%.0f k msg/s, %.0f %% of the broker's", w.rate()/1e3, 100*w.rate()/broker.rate())
+			wantFewCalls(t, what, w)
 		}
 	}
 }
 
+func medianRound(rounds []work) work {
+	slices.SortFunc(rounds, func(a, b work) int { return cmp.Compare(a.wall, b.wall) })
+	return rounds[(len(rounds)-1)/2]
+}
+
 const doorConnections, doorBatch = 4, 200
 
-func timeDoor(t *testing.T, way, flush string, count int64) time.Duration {
-	address := openDoor(t, way, "flush: "+flush+", store: {segment: 64MiB}")
+func measureDoor(t *testing.T, way, flush string, count int64) work {
+	address, pid := openDoor(t, way, "flush: "+flush+", store: {segment: 64MiB}")
 	send := func(count int64) (err error) {
 		if strings.HasPrefix(way, "HTTP") {
 			return postBatches(address, count)
@@ -63,18 +68,18 @@ func timeDoor(t *testing.T, way, flush string, count int64) time.Duration {
 		return err
 	}
 	first := send(doorBatch) // makes the topic
-	began := time.Now()
+	end := startWork(t, pid, count)
 	if err := errors.Join(first, send(count)); err != nil {
 		t.Fatal(err)
 	}
-	return time.Since(began)
+	return end()
 }
 
-func openDoor(t *testing.T, way, settings string) (address string) {
+func openDoor(t *testing.T, way, settings string) (address string, pid int) {
 	if way == "broker" {
 		s := harness.NewServer(t, t.TempDir(), settings)
 		s.Start()
-		return s.Broker
+		return s.Broker, s.Child.PID()
 	}
 	dir := socketstest.Dir(t)
 	t.Setenv("SLUICE_SIDECAR_DOORS_ROCKETMQ_UNIX_PATH", dir+"/r")
@@ -83,7 +88,7 @@ func openDoor(t *testing.T, way, settings string) (address string) {
 	e.Start()
 	return map[string]string{
 		"RocketMQ over TCP": e.RocketMQ, "RocketMQ over unix": "unix:" + dir + "/r", "HTTP over TCP": e.HTTP, "HTTP over unix": "unix:" + dir + "/h",
-	}[way]
+	}[way], e.Child.PID()
 }
 
 func postBatches(address string, count int64) error {

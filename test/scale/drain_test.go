@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -101,20 +100,11 @@ func TestScaleIdle(t *testing.T) {
 	core.Start()
 	edge.Drained()
 	const during = 30 * time.Second
-	before := ticksUsed(t, edge.Child.PID())
+	before := cpuTime(t, edge.Child.PID())
 	<-time.After(during)
-	percent := float64(ticksUsed(t, edge.Child.PID())-before) / during.Seconds()
+	percent := 100 * float64(cpuTime(t, edge.Child.PID())-before) / float64(during)
 	note(t, "processor time of an idle sidecar", "≤ 0.2 %", "%.2f %%", percent)
 	if percent > 0.2 {
 		t.Error("the aim is missed")
 	}
-}
-
-// ticksUsed is the user and system time of a process, in hundredths of a second.
-func ticksUsed(t *testing.T, pid int) int64 {
-	var user, system int64
-	if _, err := fmt.Sscan(strings.Join(strings.Fields(read(t, pid, "stat"))[13:15], " "), &user, &system); err != nil {
-		t.Fatal(err)
-	}
-	return user + system
 }

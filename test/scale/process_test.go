@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -51,6 +52,16 @@ func read(t *testing.T, pid int, file string) string {
 func anonymous(t *testing.T, pid int) int64 {
 	t.Helper()
 	return figure(t, pid, "status", "RssAnon")
+}
+
+// cpuTime is the user and system time that a process has used, in steps of 10 ms.
+func cpuTime(t *testing.T, pid int) time.Duration {
+	t.Helper()
+	var user, system time.Duration
+	if _, err := fmt.Sscan(strings.Join(strings.Fields(read(t, pid, "stat"))[13:15], " "), &user, &system); err != nil {
+		t.Fatal(err)
+	}
+	return (user + system) * 10 * time.Millisecond
 }
 
 // openFiles and mappings are how many a process has.
