@@ -2,13 +2,10 @@ package gateway
 
 import (
 	"bufio"
-	"bytes"
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
 	"os"
-	"reflect"
 	"time"
 )
 
@@ -32,28 +29,7 @@ func (t *tunnel) park() bool {
 	if t.inflater != nil {
 		t.inflater.Pack()
 	}
-	if conn, ok := t.edge.WS.NetConn().(*tls.Conn); ok {
-		dropReadBuffers(conn)
-	}
 	return true
-}
-
-// dropReadBuffers frees the empty buffers of a connection whose last Read has timed out. crypto/tls keeps them at
-// their largest size, up to 40 KB, and has no method for this. With a version of Go that has other fields, it does nothing.
-func dropReadBuffers(conn *tls.Conn) {
-	raw, handshake, plain := fieldOf[bytes.Buffer](conn, "rawInput"), fieldOf[bytes.Buffer](conn, "hand"), fieldOf[bytes.Reader](conn, "input")
-	if raw != nil && handshake != nil && plain != nil && raw.Len()+handshake.Len()+plain.Len() == 0 {
-		*raw, *handshake, *plain = bytes.Buffer{}, bytes.Buffer{}, bytes.Reader{}
-	}
-}
-
-// fieldOf returns a field of conn, or nil if it has none of that name and type.
-func fieldOf[T any](conn *tls.Conn, name string) *T {
-	field := reflect.ValueOf(conn).Elem().FieldByName(name)
-	if !field.IsValid() || field.Type() != reflect.TypeFor[T]() {
-		return nil
-	}
-	return (*T)(field.Addr().UnsafePointer())
 }
 
 // A hijacker gives a WebSocket a small read buffer, which its tunnel can inspect.

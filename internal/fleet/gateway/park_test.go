@@ -2,11 +2,9 @@ package gateway
 
 import (
 	"bytes"
-	"crypto/tls"
 	"errors"
 	"io"
 	"math/rand/v2"
-	"net"
 	"os"
 	"runtime"
 	"strings"
@@ -19,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -85,7 +84,7 @@ func TestParkedTunnelsPassEveryFrame(t *testing.T) {
 
 // echoFrames sends frames of random sizes through one tunnel, concurrently and with pauses.
 func echoFrames(t *testing.T, url string, open func(*testing.T) *site) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := open(t)
 		client := s.client(s.edge(url))
 		var callers sync.WaitGroup
@@ -119,7 +118,7 @@ func TestAnIdleTunnelHasOneGoroutineAndEndsWithItsServer(t *testing.T) {
 		"stop":         func(s crowdedSite) { s.stopBroker() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := newCrowdedSite(t, 10)
 				s.crowdBroker()
 				client := s.client(s.edge(securedURL))
@@ -142,7 +141,7 @@ func TestAnIdleTunnelHasOneGoroutineAndEndsWithItsServer(t *testing.T) {
 }
 
 func TestTheBudgetLimitsTunnelsAndLearnsOfRefusals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newCrowdedSite(t, 1)
 		edge := s.edge(securedURL)
 		conn, err := edge.Dial(t.Context(), brokerAddr)
@@ -158,33 +157,8 @@ func TestTheBudgetLimitsTunnelsAndLearnsOfRefusals(t *testing.T) {
 	})
 }
 
-// If this fails with a new version of Go, each tunnel takes up to 40 KB more.
-func TestReadBuffersOfTLSAreDroppedOnlyIfEmpty(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t)
-		ours, theirs := net.Pipe()
-		defer func() { _ = ours.Close() }()
-		server, client := tls.Server(ours, s.serverTLS), tls.Client(theirs, &tls.Config{RootCAs: s.roots.RootCAs, ServerName: "core.example.com"})
-		go func() { _, _ = io.Copy(client, client) }()
-		for _, text := range []string{"first", "second"} {
-			_, err := server.Write([]byte(text))
-			must(t, err)
-			got := make([]byte, len(text))
-			for i := range got {
-				_, err = server.Read(got[i : i+1])
-				must(t, err)
-				dropReadBuffers(server)
-			}
-			raw := fieldOf[bytes.Buffer](server, "rawInput")
-			if string(got) != text || raw == nil || raw.Cap() != 0 {
-				t.Errorf("got %q, and the buffer %v is left", got, raw)
-			}
-		}
-	})
-}
-
 func TestAPipeBuffersResponsesWithinTheSharedBound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		shared := semaphore.NewWeighted(8)
 		gateway, server := newPipe(shared)
 		must(t, server.SetWriteDeadline(time.Now()))
@@ -215,7 +189,7 @@ func TestAPipeBuffersResponsesWithinTheSharedBound(t *testing.T) {
 }
 
 func TestHangingTargetsDelayOtherTunnelsOnlyForATurn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, began := newSite(t).gateway, time.Now()
 		var ends []func()
 		for range maxOpening + 1 {
