@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -46,7 +47,7 @@ func simulate(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	defer func(system sockets.Network) { network = system }(network)
 	defer func(limit time.Duration) { waitLimit = limit }(waitLimit)
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, waitLimit = memnet.New(), patience
 		test(t)
 	})

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -177,7 +177,7 @@ func TestPopAllocates(t *testing.T) {
 	if harness.Race {
 		t.Skip("under the race detector pools forget")
 	}
-	synctest.Test(t, testPopAllocates)
+	fixture.Bubble(t, testPopAllocates)
 }
 
 // AllocsPerRun counts all goroutines, so no save may run beside it. Virtual time prevents the periodic ones,

@@ -7,11 +7,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestFilesArePolledWithoutInotify(t *testing.T) {
 	for name, watcher := range map[string]fileWatcher{"no instance": {}, "no watch": {add: func(string) error { return syscall.ENOSPC }}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			file := write(t, "old")
 			var calls atomic.Int32
 			go watcher.run(t.Context(), func() []string { return []string{file} }, nil, func() { calls.Add(1) })

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -84,7 +83,7 @@ func TestAbsentQueuesAreBounded(t *testing.T) {
 }
 
 func TestAbsentQueuesSurviveARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, network := t.TempDir(), memnet.New()
 		boot := func() (*peer, func()) {
 			n, err := New(Options{Listen: "127.0.0.1:0", KVPath: filepath.Join(dir, "kvConfig.json"), Server: remoting.ServerOptions{Network: network}})

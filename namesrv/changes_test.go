@@ -105,7 +105,7 @@ func TestAQuietClientLooksUpOnlyChangedRoutes(t *testing.T) {
 		{"no list of changes", func(n *NameServer, _ *Registration) { n.live.orderMessages.Store(true) }, 4, topics, topics},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				network, asked := memnet.New(), new(lookUps)
 				n := start(t, Options{BrokerTimeout: time.Hour, Server: remoting.ServerOptions{Network: network}})
 				r := master(&fakeConn{id: 1 << 40})

@@ -6,11 +6,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // TestSilentBrokerExpires runs the real loop on a fake clock.
 func TestSilentBrokerExpires(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		rt := NewRouteTable(RouteOptions{})
 		done := make(chan error)

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -247,7 +248,9 @@ func TestKVOverTheWire(t *testing.T) {
 
 // TestClosedConnectionUnregisters: at once, but not what another connection
 // has registered since.
-func TestClosedConnectionUnregisters(t *testing.T) { synctest.Test(t, testClosedConnectionUnregisters) }
+func TestClosedConnectionUnregisters(t *testing.T) {
+	fixture.Bubble(t, testClosedConnectionUnregisters)
+}
 
 func testClosedConnectionUnregisters(t *testing.T) {
 	network := memnet.New()

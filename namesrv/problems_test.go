@@ -4,14 +4,14 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestProblemsOfANameServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		n := &NameServer{routes: NewRouteTable(RouteOptions{}), opened: time.Now()}
 		expect := func(when string, want ...string) {
 			t.Helper()

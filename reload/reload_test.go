@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -105,7 +105,7 @@ func (s *site) run(f func(context.Context) error) {
 
 // judged runs a test in virtual time, in which nobody watches files.
 func judged(t *testing.T, host string, f func(*testing.T, *site)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, leadingTo(host))
 		s.run(s.judge)
 		f(t, s)

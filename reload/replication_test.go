@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 const (
@@ -23,7 +23,7 @@ func (s *site) wantPromoted() {
 }
 
 func TestRollBackKeepsTheReplicationRole(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		token := filepath.Join(t.TempDir(), "token")
 		replace(t, token, "one")
 		s := newSite(t, leadingTo(`a, token: "${file:`+token+`}"`)+asSlave)

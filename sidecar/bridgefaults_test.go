@@ -62,7 +62,7 @@ func TestBridgeStoresQoS2OnceAndReportsOtherRepeatsAfterAPowerCutAtEachStep(t *t
 			rounds++
 		}
 		cut := true
-		for cut && rounds < fixture.Seeds(1000, 5) {
+		for cut && rounds < 1000 {
 			cut = b.cutPower(int64(rounds+1), rng, traffic)
 			b.start()
 			time.Sleep(time.Second)

@@ -185,7 +185,7 @@ func testNoConsumerGetsItEarly(t *testing.T, send func(*instance), timer bool) {
 }
 
 func TestRelativeDelayIgnoresTheUpstreamsClock(t *testing.T) {
-	const years = 20 * 365 * 24 * time.Hour
+	const years = 40 * 365 * 24 * time.Hour
 	for _, skew := range []time.Duration{years, -years} {
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t)

@@ -419,7 +419,7 @@ func (m *commandModel) fetch() (gap string) {
 	return gap
 }
 
-var commandSeeds = flag.Uint64("command-seeds", fixture.Seeds[uint64](4, 1), "number of seeds of the model test of downlinks")
+var commandSeeds = flag.Uint64("command-seeds", 4, "number of seeds of the model test of downlinks")
 
 func TestCommandsAreStoredOnceOrReported(t *testing.T) {
 	for seed := range *commandSeeds {

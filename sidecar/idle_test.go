@@ -14,7 +14,6 @@ import (
 	"github.com/sluicemq/sluice/client/clienttest"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -274,7 +273,7 @@ func runWithoutSpool(t *testing.T, sender *upstream.RocketMQ, topics, downlinks 
 
 func TestAnIdleDayCostsLittle(t *testing.T) {
 	server, client := loopbackTLS()
-	for _, tt := range fixture.Sample([]struct {
+	for _, tt := range []struct {
 		name      string
 		topics    int
 		downlinks []string // of 8 queues each
@@ -285,7 +284,7 @@ func TestAnIdleDayCostsLittle(t *testing.T) {
 		{"Sluice, three downlinks", 1, numbered("commands", 3), 800_000},
 		{"Apache", 1, nil, 350_000},
 		{"Apache, 200 topics and downlinks", 200, []string{"commands", "settings"}, 800_000},
-	}, 2) {
+	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				link := &carrier{Network: network}

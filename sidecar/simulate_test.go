@@ -139,7 +139,7 @@ func TestSimulationPredictsARealSidecar(t *testing.T) {
 		f.StoreRatio = 2
 		return []simulate.Flow{f}
 	}
-	for name, flows := range fixture.SampleByName(map[string][]simulate.Flow{
+	for name, flows := range map[string][]simulate.Flow{
 		"streams fill": {
 			flow("events", 1, streams.Policy{}), flow("orders", 1, streams.Policy{MaxMessages: 50}),
 			flow("telemetry", 6, streams.Policy{MaxBytes: 500e3, WhenFull: streams.DropOldest}), flow("positions", 1, streams.Policy{TTL: 40 * time.Second}),
@@ -148,7 +148,7 @@ func TestSimulationPredictsARealSidecar(t *testing.T) {
 		"the store compresses and refuses": halved(flow("orders", 10, streams.Policy{})),
 		"the store compresses and sheds":   halved(flow("telemetry", 10, streams.Policy{WhenFull: streams.DropOldest})),
 		"the store refuses":                {flow("events", 2, streams.Policy{}), flow("orders", 4, streams.Policy{})},
-	}, 2) {
+	} {
 		t.Run(name, func(t *testing.T) {
 			s := simulate.Scenario{
 				Offline: 2 * time.Minute, Store: simulate.Store{Bytes: 2 << 20, SegmentBytes: 64 << 10},
@@ -158,7 +158,7 @@ func TestSimulationPredictsARealSidecar(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				r := newRehearsal(t, s)
 				r.outage(p)
 				r.drain(p)

@@ -37,7 +37,7 @@ type datedSite struct {
 
 const (
 	datedServer = "127.0.0.1:8086"
-	unsetClock  = -29 * 365 * 24 * time.Hour
+	unsetClock  = -85 * 365 * 24 * time.Hour
 )
 
 func (s *datedSite) start(c *clock.Clock) {
@@ -108,7 +108,6 @@ func (s *datedSite) expect(problem string, errors ...time.Duration) {
 
 func withDatedSite(t *testing.T, ahead time.Duration, test func(*datedSite)) {
 	bubble(t, func(t *testing.T) {
-		time.Sleep(24 * time.Hour) // a clock that is a little behind still has a possible date
 		s := &datedSite{t: t, dir: t.TempDir()}
 		s.Set(ahead)
 		s.start(s.Boot())
@@ -161,7 +160,7 @@ func TestUnansweredMessageKeepsItsTime(t *testing.T) {
 		s.kill()
 		s.start(s.Boot())
 		s.silent.Store(false)
-		s.expect("dated between 2000-01-01T23:00:00Z and", -time.Hour)
+		s.expect("dated between 2055-12-31T23:00:00Z and", -time.Hour)
 	})
 }
 
@@ -185,7 +184,7 @@ func TestReplayHasTrueTimes(t *testing.T) {
 		s.serve()
 		s.read()
 		s.Set(0)
-		s.expect("but arose between 2000-01-02T00:00:00Z and", unsetClock)
+		s.expect("but arose between 2056-01-01T00:00:00Z and", unsetClock)
 		sure(s.edge.sidecar.lanes.Replay("up", "", time.Unix(0, 0)))
 		sure(s.edge.sidecar.lanes.DismissProblems("timestamps"))
 		s.expect("", unsetClock, 0)
@@ -201,7 +200,7 @@ func TestBootWithoutDateIsReportedUntilDismissed(t *testing.T) {
 		s.read()
 		s.Set(0)
 		s.serve()
-		s.expect("between 1971-01-09T00:00:00Z and 1971-01-09T00:00:03Z", unsetClock, unsetClock, 0)
+		s.expect("between 1971-01-22T00:00:00Z and 1971-01-22T00:00:03Z", unsetClock, unsetClock, 0)
 		sure(s.edge.sidecar.lanes.DismissProblems(""))
 		s.edge.stop()
 		s.start(s.Boot())
@@ -241,7 +240,7 @@ func TestWrongClocksConfirmEachOther(t *testing.T) {
 			s.serve()
 			s.expect("", -time.Hour, 0)
 			hear()
-			s.expect("but arose between 2000-01-02T00:00:00Z and", -time.Hour, 0)
+			s.expect("but arose between 2056-01-01T00:00:00Z and", -time.Hour, 0)
 		})
 	}
 }
@@ -268,7 +267,7 @@ func TestClockThatARebootCorrectsIsReported(t *testing.T) {
 		s.kill()
 		s.Set(0)
 		s.start(s.Boot())
-		s.expect("dated between 2000-01-02T01:00:00Z and", time.Hour)
+		s.expect("dated between 2056-01-01T01:00:00Z and", time.Hour)
 	})
 }
 

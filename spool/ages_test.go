@@ -6,11 +6,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -36,8 +36,7 @@ func withAgingStore(t *testing.T, test func(*agingStore)) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				time.Sleep(2 * tenDays) // earlier dates count as unset
+			fixture.Bubble(t, func(t *testing.T) {
 				s := &agingStore{t: t, options: testOptions(t, t.TempDir())}
 				disk, err := faultfs.New(s.options.Dir)
 				must(t, err)
@@ -107,7 +106,7 @@ func TestAClockThatJumpsAheadDeletesNothing(t *testing.T) {
 }
 
 func TestWrongStoreTimesChangeNoAge(t *testing.T) {
-	for _, ahead := range []time.Duration{-30 * 365 * 24 * time.Hour, -tenDays, tenDays} {
+	for _, ahead := range []time.Duration{-86 * 365 * 24 * time.Hour, -tenDays, tenDays} {
 		withAgingStore(t, func(s *agingStore) {
 			s.host.Set(ahead)
 			s.run(s.host.Boot())
@@ -173,7 +172,7 @@ func TestShortBootsAddUp(t *testing.T) {
 }
 
 func TestAStoreWithoutAgesGoesByPossibleStoreTimes(t *testing.T) {
-	for ahead, old := range map[time.Duration]bool{0: true, -30 * 365 * 24 * time.Hour: false, tenDays: false} {
+	for ahead, old := range map[time.Duration]bool{0: true, -86 * 365 * 24 * time.Hour: false, tenDays: false} {
 		t.Run(fmt.Sprint(ahead), func(t *testing.T) {
 			withAgingStore(t, func(s *agingStore) {
 				s.host.Set(ahead)

@@ -9,12 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 // The disk is full, and another program takes the ballast's space a millisecond after its deletion.
 func TestDispatchUsesTheBallastAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, disk, _ := faulty(t, nil)
 		synctest.Wait()
 		var freed atomic.Pointer[time.Time]

@@ -3,13 +3,14 @@ package spool
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // Messages stored with a wrong clock do not change when earlier messages expire.
 func TestClockStepBackExpiresNothing(t *testing.T) {
-	const past, future = -25 * 365 * 24 * time.Hour, 50 * 365 * 24 * time.Hour
+	const past, future = -81 * 365 * 24 * time.Hour, 50 * 365 * 24 * time.Hour
 	// Each entry is the clock's error during one run of the process.
 	for name, runs := range map[string][]time.Duration{
 		"one start in the past":   {0, past, 0},
@@ -18,7 +19,7 @@ func TestClockStepBackExpiresNothing(t *testing.T) {
 	} {
 		for _, clean := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s/clean=%v", name, clean), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { testClockSteps(t, runs, clean) })
+				fixture.Bubble(t, func(t *testing.T) { testClockSteps(t, runs, clean) })
 			})
 		}
 	}

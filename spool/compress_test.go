@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/offline"
@@ -178,7 +179,7 @@ func (e *edge) seededFollower() *Spool {
 
 func TestDamagedBlockIsLostUnlessAPeerHasIt(t *testing.T) {
 	for name, lost := range map[string]int{"no peer": 4, "silent peer": 4, "peer": 0} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			e := newCompressingEdge(t, 5)
 			e.backlog(12)
 			follower := e.seededFollower()
@@ -209,7 +210,7 @@ func TestDamagedBlockIsLostUnlessAPeerHasIt(t *testing.T) {
 }
 
 func TestKeysOfCompressedMessagesAreFound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const n = 1000
 		o := testOptions(t, t.TempDir())
 		o.SegmentBytes, o.MaxBytes, o.Index = 16<<10, 112<<10, index.Geometry{Slots: 64, Entries: 300}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -34,7 +33,7 @@ func (s *sizedStore) sendMixed(random int) bool {
 
 //test:long
 func TestCompressionStretchesTheStore(t *testing.T) {
-	for name, c := range fixture.SampleByName(map[string]struct {
+	for name, c := range map[string]struct {
 		disk, limit int64
 		random      int   // bytes of a message
 		noiseFirst  int64 // messages
@@ -44,9 +43,9 @@ func TestCompressionStretchesTheStore(t *testing.T) {
 		"small disk":    {20 * mib, 0, mixedBody / 4, 0, 50 * mib},
 		"behind noise":  {1 << 30, 8 * mib, mixedBody / 4, 34, 20 * mib},
 		"only noise":    {1 << 30, 8 * mib, mixedBody, 0, 7 * mib},
-	}, 2) {
+	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := newSizedStore(t, c.disk, c.disk)
 				s.options.MaxBytes, s.options.CompressBacklog = c.limit, true
 				s.restart()

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -86,7 +87,7 @@ func TestDeletionCostsTheSame(t *testing.T) {
 
 // A held pull that saw the old tail would wait on for messages that are gone.
 func TestWatchOfADeletedTopicSeesAnEmptyQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := mustOpen(t, testOptions(t, t.TempDir()))
 		start(t, s)
 		q := s.Queue("TopicTest", 0)

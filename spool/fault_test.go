@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -54,7 +55,7 @@ func inLog(name string) bool { return filepath.Base(filepath.Dir(name)) == "comm
 
 // F04: while the disk does not sync, nothing is acknowledged, nothing can be
 // read, and no cut of power can show anybody a message that is gone after it.
-func TestNothingUndurableIsReadable(t *testing.T) { synctest.Test(t, testNothingUndurableIsReadable) }
+func TestNothingUndurableIsReadable(t *testing.T) { fixture.Bubble(t, testNothingUndurableIsReadable) }
 
 func testNothingUndurableIsReadable(t *testing.T) {
 	s, ffs, _ := faulty(t, nil)
@@ -109,7 +110,7 @@ func TestFailedAppendLeavesNothing(t *testing.T) {
 	for _, fault := range []error{syscall.ENOSPC, syscall.EIO, syscall.EROFS} {
 		for _, written := range []int{0, 3, 100, 900, 1 << 20} {
 			t.Run(fmt.Sprintf("%v after %d bytes", fault, written), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
 					s, ffs, stop := faulty(t, nil)
 					q := s.Queue("TopicTest", 0)
 					put(t, s, q, "before")
@@ -152,7 +153,7 @@ func TestFailedAppendLeavesNothing(t *testing.T) {
 }
 
 // A crash right after a failed append shows none of it either.
-func TestFailedAppendThenCrash(t *testing.T) { synctest.Test(t, testFailedAppendThenCrash) }
+func TestFailedAppendThenCrash(t *testing.T) { fixture.Bubble(t, testFailedAppendThenCrash) }
 
 func testFailedAppendThenCrash(t *testing.T) {
 	s, ffs, _ := faulty(t, nil)
@@ -196,7 +197,7 @@ func testFailedAppendThenCrash(t *testing.T) {
 
 // A failed flush is final: no acknowledgement, no further append, reads go on,
 // and a restart finds what was acknowledged.
-func TestFailedSync(t *testing.T) { synctest.Test(t, testFailedSync) }
+func TestFailedSync(t *testing.T) { fixture.Bubble(t, testFailedSync) }
 
 func testFailedSync(t *testing.T) {
 	s, ffs, stop := faulty(t, nil)
@@ -295,7 +296,7 @@ func TestPoisonRecords(t *testing.T) {
 
 // Queue files that cannot be written hold dispatch up, not appends, and lose
 // nothing once they can.
-func TestQueueWriteFails(t *testing.T) { synctest.Test(t, testQueueWriteFails) }
+func TestQueueWriteFails(t *testing.T) { fixture.Bubble(t, testQueueWriteFails) }
 
 func testQueueWriteFails(t *testing.T) {
 	s, ffs, _ := faulty(t, nil)
@@ -331,7 +332,7 @@ func testQueueWriteFails(t *testing.T) {
 
 // F20: too little free disk refuses messages with a text that helps, reads go
 // on, and free space is noticed without a restart.
-func TestDiskNearlyFull(t *testing.T) { synctest.Test(t, testDiskNearlyFull) }
+func TestDiskNearlyFull(t *testing.T) { fixture.Bubble(t, testDiskNearlyFull) }
 
 func testDiskNearlyFull(t *testing.T) {
 	s, ffs, _ := faulty(t, nil)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -336,7 +337,7 @@ func TestExpiredQueueKeepsItsOffsets(t *testing.T) {
 }
 
 func TestExpiredQueueKeepsItsOffsetsIfOldFilesReturn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.PackQueues, o.QueueFileEntries = false, 8
 		s := openRole(t, o, Standalone)

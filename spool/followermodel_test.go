@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
@@ -53,7 +53,7 @@ func followerModel(t *testing.T, firstSeed, endSeed uint64) {
 			compress := kind == 4
 			packed, keepUnread := kind&1 != 0 || compress, kind&2 != 0 || compress
 			t.Run(fmt.Sprintf("seed=%d/packed=%v/keepUnread=%v/compress=%v", seed, packed, keepUnread, compress), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
 					g := newGroup(t, newRand(4*seed+kind), packed, keepUnread, compress)
 					for step := range 250 {
 						if g.step(); t.Failed() {

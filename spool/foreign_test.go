@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
@@ -378,7 +378,7 @@ func TestOffsetByTimeAcrossGap(t *testing.T) {
 }
 
 // A segment whose first record cannot be read does not end retention by age.
-func TestAgeBehindDamage(t *testing.T) { synctest.Test(t, testAgeBehindDamage) }
+func TestAgeBehindDamage(t *testing.T) { fixture.Bubble(t, testAgeBehindDamage) }
 
 func testAgeBehindDamage(t *testing.T) {
 	o := testOptions(t, t.TempDir())

@@ -9,13 +9,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 // TestHolderKeepsMessages: what a Holder needs is not deleted for want of room. It is
 // asked before producers are refused, they hear its reason, and go on when it is content.
-func TestHolderKeepsMessages(t *testing.T) { synctest.Test(t, testHolderKeepsMessages) }
+func TestHolderKeepsMessages(t *testing.T) { fixture.Bubble(t, testHolderKeepsMessages) }
 
 func testHolderKeepsMessages(t *testing.T) {
 	o := limitedOptions(t)
@@ -67,7 +68,7 @@ func testHolderKeepsMessages(t *testing.T) {
 
 // TestRoomForCopiesOnAFullDisk: while a Holder needs what is to go next, messages are refused
 // before the room that copies of it take is used up. The copies are taken.
-func TestRoomForCopiesOnAFullDisk(t *testing.T) { synctest.Test(t, testRoomForCopiesOnAFullDisk) }
+func TestRoomForCopiesOnAFullDisk(t *testing.T) { fixture.Bubble(t, testRoomForCopiesOnAFullDisk) }
 
 func testRoomForCopiesOnAFullDisk(t *testing.T) {
 	o := testOptions(t, t.TempDir())

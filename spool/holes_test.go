@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -18,7 +18,7 @@ import (
 
 func TestCopyWithoutHolesFitsOnItsDisk(t *testing.T) {
 	for _, broker := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s := newSizedStore(t, 20*mib, 20*mib)
 			if broker {
 				s.asBroker()
@@ -64,7 +64,7 @@ func (f sparseFile) StorageEnd(from int64) (int64, error) {
 }
 
 func TestPowerCutAroundHolesLosesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSizedStore(t, largeDisk, largeDisk)
 		disk, err := faultfs.New(s.options.Dir)
 		s.must(err)

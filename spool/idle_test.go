@@ -4,10 +4,10 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -30,7 +30,7 @@ func (d *watchedDisk) Space(string) (free, total int64, err error) {
 }
 
 func TestAnIdleStoreChecksItsDiskSeldomButBeforeAnAppend(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		disk, o := &watchedDisk{FS: testfs.New()}, testOptions(t, t.TempDir())
 		o.FS = disk
 		s := mustOpen(t, o)
@@ -61,7 +61,7 @@ func TestAnIdleStoreChecksItsDiskSeldomButBeforeAnAppend(t *testing.T) {
 }
 
 func TestSlowCursorCausesNoFurtherPass(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		disk, o := &watchedDisk{FS: testfs.New()}, testOptions(t, t.TempDir())
 		o.FS = disk
 		s := mustOpen(t, o)

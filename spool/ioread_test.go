@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -161,7 +162,7 @@ func TestUnreadablePageIsPassed(t *testing.T) {
 }
 
 // Moves of cursors are saved also after a save that failed.
-func TestCursorMovesAfterFailedSave(t *testing.T) { synctest.Test(t, testCursorMovesAfterFailedSave) }
+func TestCursorMovesAfterFailedSave(t *testing.T) { fixture.Bubble(t, testCursorMovesAfterFailedSave) }
 
 func testCursorMovesAfterFailedSave(t *testing.T) {
 	s, ffs, _ := faultStore(t, nil)

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
@@ -85,7 +86,7 @@ func (s *Spool) awaitAllIndexed() error {
 // An index is there after every kind of stop, and made anew when it is lost in
 // part or whole.
 func TestIndexSurvivesSample(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { indexSurvives(t, 50) })
+	fixture.Bubble(t, func(t *testing.T) { indexSurvives(t, 50) })
 }
 
 func indexSurvives(t *testing.T, messagesPerCase int) {
@@ -127,7 +128,7 @@ func indexSurvives(t *testing.T, messagesPerCase int) {
 // What retention deletes is not found any more, and its index files go.
 //
 //test:long
-func TestIndexFollowsRetention(t *testing.T) { synctest.Test(t, testIndexFollowsRetention) }
+func TestIndexFollowsRetention(t *testing.T) { fixture.Bubble(t, testIndexFollowsRetention) }
 
 func testIndexFollowsRetention(t *testing.T) {
 	o := testOptions(t, t.TempDir())

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -105,7 +106,7 @@ func powerCutAfterAKill(t *testing.T, stride int) {
 }
 
 func TestAStartAfterAKillLeavesTheCheckpointToRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		k := newKilledStore(t, 3, false)
 		s := mustOpen(t, k.o)
 		for range 2 { // before the first checkpoint, and after one

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -103,7 +104,7 @@ var tamperings = []tampering{
 func eachTampering(t *testing.T, which func(tampering) bool, test func(*testing.T, tampering)) {
 	for _, c := range tamperings {
 		if which(c) {
-			t.Run(c.name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, c) }) })
+			t.Run(c.name, func(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { test(t, c) }) })
 		}
 	}
 }
@@ -177,7 +178,7 @@ func (c *openCounter) Open(name string) (segment.File, error) {
 }
 
 func TestFlushOpensNoFileWhileAllAreInPlace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		disk, o := &openCounter{FS: testfs.New()}, testOptions(t, t.TempDir())
 		o.FS = disk
 		s := openRole(t, o, Standalone)
@@ -200,7 +201,7 @@ func TestStartReportsFilesLostWhileStopped(t *testing.T) {
 }
 
 func TestTouchedAndCopiedSegmentsAreNotLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newTamperedStore(t, FlushSync, false)
 		must(t, os.Chtimes(s.segment(0), time.Time{}, time.Unix(1, 0)))
 		must(t, os.Rename(s.backup+strings.TrimPrefix(s.segment(1), s.dir), s.segment(1)))
@@ -224,7 +225,7 @@ func TestSegmentsThatOtherProgramsRetiredAreNotLost(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := newTamperedStore(t, FlushSync, false)
 				must(t, errors.Join(s.stop(), os.Remove(s.segment(0))))
 				pretend(s)
@@ -276,7 +277,7 @@ func TestIdleSpoolNoticesReadOnlyDisk(t *testing.T) {
 }
 
 func TestHangingAsyncFlushRejectsAppends(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, disk, _ := faultStore(t, func(o *Options) { o.Flush, o.StallLimit = FlushAsync, time.Second })
 		q, release := s.Queue("T", 0), make(chan struct{})
 		time.Sleep(time.Second)

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -23,7 +23,7 @@ func TestModel(t *testing.T) {
 	for seed := range uint64(4) {
 		for _, mode := range []FlushMode{FlushSync, FlushAsync} {
 			t.Run(fmt.Sprintf("%v/seed=%d", mode, seed), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { modelRun(t, mode, seed%2 == 1, rand.New(rand.NewPCG(seed, 3))) })
+				fixture.Bubble(t, func(t *testing.T) { modelRun(t, mode, seed%2 == 1, rand.New(rand.NewPCG(seed, 3))) })
 			})
 		}
 	}

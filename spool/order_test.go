@@ -3,9 +3,9 @@ package spool
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/retention"
 )
 
@@ -35,7 +35,7 @@ func TestKeepTimeBeginsWithForwarding(t *testing.T) {
 		"crash":          func(e *edge) { e.must(e.s.Close()); e.open() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				e := newCompressingEdge(t, 8)
 				e.o.TopicMaxAge = func(string) (time.Duration, bool) { return 72 * time.Hour, true }
 				e.restart()
@@ -86,7 +86,7 @@ func TestDeferredDeletionKeepsEveryMessage(t *testing.T) {
 		"disk":      func(e *edge) { e.o.FS = &smallFS{e.ffs, 4 * e.o.SegmentBytes} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				e := newCompressingEdge(t, 8)
 				e.backlog(30)
 				e.pass("events", 0)
@@ -110,7 +110,7 @@ func TestDeferredDeletionKeepsEveryMessage(t *testing.T) {
 }
 
 func TestFewUnreadMessagesOutlastEverything(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		e := newEdge(t, 16, true)
 		e.unread = []Unread{{Topic: "local", From: 1}, {Topic: "telemetry"}}
 		e.outage(4)

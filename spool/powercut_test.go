@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -88,7 +88,7 @@ func powerCuts(t *testing.T, cutsPerRun int) {
 						abovePacked(t, 2)
 					}
 					a := &acked{limited: limited, packed: layout == "packed", mode: mode}
-					synctest.Test(t, func(t *testing.T) { powerCutRun(t, a, uint64(seed), cutsPerRun) })
+					fixture.Bubble(t, func(t *testing.T) { powerCutRun(t, a, uint64(seed), cutsPerRun) })
 				})
 			}
 		}

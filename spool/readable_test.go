@@ -58,7 +58,7 @@ var endReaders = map[string]func(s *Spool, q *Queue, n int64) bool{
 
 func TestAcknowledgedMessageIsReadable(t *testing.T) {
 	for _, mode := range []FlushMode{FlushSync, FlushAsync} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			o := testOptions(t, t.TempDir())
 			o.Flush = mode
 			s := mustOpen(t, o)
@@ -103,7 +103,7 @@ func TestAcknowledgedMessageIsReadableBeforeRun(t *testing.T) {
 }
 
 func TestStuckDispatcherDelaysReadersOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, disk, _ := faultStore(t, nil)
 		start(t, s)
 		q, idle := s.Queue("t", 0), s.Queue("idle", 0)

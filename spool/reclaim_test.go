@@ -11,9 +11,9 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -88,7 +88,7 @@ func TestOnlyUnforwardedMessagesFillTheStore(t *testing.T) {
 }
 
 func TestOldSegmentsGoAroundHeldMessages(t *testing.T) {
-	synctest.Test(t, testOldSegmentsGoAroundHeldMessages)
+	fixture.Bubble(t, testOldSegmentsGoAroundHeldMessages)
 }
 
 func testOldSegmentsGoAroundHeldMessages(t *testing.T) {
@@ -143,7 +143,7 @@ func TestHeldMessagesDoNotFillASmallDisk(t *testing.T) {
 }
 
 func TestACopyThatKeepsFailingIsTriedSeldom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		e, tries := newEdge(t, 5, true), 0
 		e.outage(5)
 		e.ffs.SetHook(func(op faultfs.Op) *faultfs.Fault {
@@ -183,7 +183,7 @@ func TestHeldMessagesOutliveLostMetadata(t *testing.T) {
 }
 
 func TestHeldMessagesThatNobodyClaimsGo(t *testing.T) {
-	synctest.Test(t, testHeldMessagesThatNobodyClaimsGo)
+	fixture.Bubble(t, testHeldMessagesThatNobodyClaimsGo)
 }
 
 func testHeldMessagesThatNobodyClaimsGo(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -119,7 +119,7 @@ func TestEveryOrderOfCopyAndRepairEndsWithAllMessages(t *testing.T) {
 	const n = 400
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				source, offsets, o := repairFixture(t, n)
 				m := &repairModel{t: t, rng: rand.New(rand.NewPCG(seed, 1)), intact: source, o: o}
 				m.damaged = damagedCopy(t, m.rng, source, offsets, o)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
@@ -110,7 +111,7 @@ func eachKindOfStore(t *testing.T, test func(t *testing.T, o Options)) {
 	for _, mode := range []FlushMode{FlushSync, FlushAsync} {
 		for _, packed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%v/packed=%v", mode, packed), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
 					o := testOptions(t, t.TempDir())
 					o.Flush, o.PackQueues, o.SegmentBytes = mode, packed, 16<<10
 					test(t, o)
@@ -191,7 +192,7 @@ func TestUncommittedRecordsStayHiddenAfterARestart(t *testing.T) {
 }
 
 func TestShutdownEndsWaitsForReplicas(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := openRole(t, testOptions(t, t.TempDir()), Leader)
 		stop := start(t, s)
 		waits := make(chan error, 2)

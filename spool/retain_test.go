@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 )
 
@@ -24,7 +25,7 @@ func limitedOptions(t *testing.T) Options {
 
 // F07b: the limit deletes the oldest segments, never the one written to, and
 // every queue begins at the first message that is still there.
-func TestLimitDeletesOldest(t *testing.T) { synctest.Test(t, testLimitDeletesOldest) }
+func TestLimitDeletesOldest(t *testing.T) { fixture.Bubble(t, testLimitDeletesOldest) }
 
 func testLimitDeletesOldest(t *testing.T) {
 	o := limitedOptions(t)
@@ -62,7 +63,7 @@ func testLimitDeletesOldest(t *testing.T) {
 
 // A cursor holds back deletion; the store then refuses messages, names the
 // cursor, and takes them again once it has moved and is durable.
-func TestUnreadIsKept(t *testing.T) { synctest.Test(t, testUnreadIsKept) }
+func TestUnreadIsKept(t *testing.T) { fixture.Bubble(t, testUnreadIsKept) }
 
 func testUnreadIsKept(t *testing.T) {
 	o := limitedOptions(t)
@@ -116,7 +117,7 @@ func testUnreadIsKept(t *testing.T) {
 }
 
 // Messages older than MaxAge go, younger ones stay.
-func TestMaxAge(t *testing.T) { synctest.Test(t, testMaxAge) }
+func TestMaxAge(t *testing.T) { fixture.Bubble(t, testMaxAge) }
 
 func testMaxAge(t *testing.T) {
 	o := limitedOptions(t)
@@ -149,7 +150,7 @@ func testMaxAge(t *testing.T) {
 
 // F23: who reads a segment while it is deleted reads on; its file is gone or
 // used again only afterwards.
-func TestReaderHoldsDeletedSegment(t *testing.T) { synctest.Test(t, testReaderHoldsDeletedSegment) }
+func TestReaderHoldsDeletedSegment(t *testing.T) { fixture.Bubble(t, testReaderHoldsDeletedSegment) }
 
 func testReaderHoldsDeletedSegment(t *testing.T) {
 	o := limitedOptions(t)
@@ -250,7 +251,7 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 
 // Deleting wakes who waits, and a deleted topic that is not used again has no
 // directory.
-func TestDeleteTopicWakes(t *testing.T) { synctest.Test(t, testDeleteTopicWakes) }
+func TestDeleteTopicWakes(t *testing.T) { fixture.Bubble(t, testDeleteTopicWakes) }
 
 func testDeleteTopicWakes(t *testing.T) {
 	s := mustOpen(t, testOptions(t, t.TempDir()))
@@ -332,7 +333,7 @@ func TestCursorsAfterCrash(t *testing.T) {
 }
 
 // F25: many queues do not hold many files open, and come back.
-func TestManyQueuesSample(t *testing.T) { synctest.Test(t, func(t *testing.T) { manyQueues(t, 300) }) }
+func TestManyQueuesSample(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { manyQueues(t, 300) }) }
 
 func manyQueues(t *testing.T, n int) {
 	o := testOptions(t, t.TempDir())

@@ -4,14 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A shorter age takes effect while the spool runs, and Retain returns when what is over it
 // is gone.
 func TestRetentionChangesWhileRunning(t *testing.T) {
-	synctest.Test(t, testRetentionChangesWhileRunning)
+	fixture.Bubble(t, testRetentionChangesWhileRunning)
 }
 
 func testRetentionChangesWhileRunning(t *testing.T) {

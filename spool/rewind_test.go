@@ -2,11 +2,12 @@ package spool
 
 import (
 	"testing"
-	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestRewoundAndRenamedCursorsAreDurableOnReturn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, disk, _ := faulty(t, nil)
 		q := s.Queue("t", 0)
 		for range 10 {

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -166,7 +166,7 @@ func eachFault(t *testing.T, o Options, stride int, open func(Options) (*Spool, 
 func eachLayout(t *testing.T, test func(t *testing.T, o Options)) {
 	for _, packed := range []bool{false, true} {
 		t.Run(fmt.Sprint("packed=", packed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				o := testOptions(t, t.TempDir())
 				o.PackQueues, o.SegmentBytes, o.QueueFileEntries = packed, 16<<10, 8
 				test(t, o)

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
@@ -23,7 +23,7 @@ const largeDisk = 1 << 40
 func inBothFlushModes(t *testing.T, name string, test func(*testing.T, spool.FlushMode)) {
 	for _, mode := range []spool.FlushMode{spool.FlushSync, spool.FlushAsync} {
 		t.Run(name+"/"+mode.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(t, mode) })
+			fixture.Bubble(t, func(t *testing.T) { test(t, mode) })
 		})
 	}
 }
@@ -158,7 +158,7 @@ func TestBrokerOnASmallDiskDeletesOnlyOldMessages(t *testing.T) {
 func TestBrokerKeepsOneSegmentOfMessagesUntilTheyExpire(t *testing.T) {
 	for name, before := range map[string]int64{"short segments": 20 * mib, "one long segment": largeDisk} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := newSizedStore(t, 20*mib, before).asBroker()
 				s.options.Flush, s.options.MaxAge = spool.FlushAsync, time.Minute
 				s.restart()
@@ -178,7 +178,7 @@ func TestBrokerKeepsOneSegmentOfMessagesUntilTheyExpire(t *testing.T) {
 
 //test:long
 func TestIndexAndQueuesOfDeletedMessagesYieldTheirSpace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSizedStore(t, 24*mib, 24*mib).asBroker()
 		s.options.Flush, s.options.Index, s.options.SegmentBytes = spool.FlushAsync, index.RocketMQ, 4*mib
 		s.restart()
@@ -199,7 +199,7 @@ func TestIndexAndQueuesOfDeletedMessagesYieldTheirSpace(t *testing.T) {
 }
 
 func TestFullDiskDeletesOnlyIndexesFromTheQuarantine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSizedStore(t, 20*mib, 20*mib)
 		dir, messages := filepath.Join(s.options.Dir, "quarantine"), "00000000000000004096-512"
 		s.must(os.Mkdir(dir, 0o700))
@@ -216,7 +216,7 @@ func TestFullDiskDeletesOnlyIndexesFromTheQuarantine(t *testing.T) {
 }
 
 func TestSegmentsAreFilledWithoutSparseFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSizedStore(t, 20*mib, 20*mib)
 		s.options.SegmentBytes, s.disk.FS = 8*mib, testfs.Dense(s.disk.FS)
 		s.restart()

@@ -3,14 +3,14 @@ package spool
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 // A flush that lasts stops messages only where they would have to wait for it.
-func TestStalledFlush(t *testing.T) { synctest.Test(t, testStalledFlush) }
+func TestStalledFlush(t *testing.T) { fixture.Bubble(t, testStalledFlush) }
 
 func testStalledFlush(t *testing.T) {
 	for _, mode := range []FlushMode{FlushSync, FlushAsync} {

@@ -4,14 +4,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 )
 
 func TestStoreTimeFollowsTheClockBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var host hostclock.Host
 		var times []int64
 		o := testOptions(t, t.TempDir())
@@ -46,7 +46,7 @@ func TestStoreTimeFollowsTheClockBack(t *testing.T) {
 // A clock that keeps stepping back costs few files, and never the space that messages need.
 func TestStoreTimesDifferWithoutNewSegments(t *testing.T) {
 	for _, limit := range []int64{0, 2} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			var host hostclock.Host
 			o := testOptions(t, t.TempDir())
 			o.Clock, o.KeepUnread, o.MaxBytes = host.Boot(), true, limit*o.SegmentBytes

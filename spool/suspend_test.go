@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // appendOne returns the error of appending one message.
@@ -26,7 +28,7 @@ func startWait(wait func() error) chan error {
 
 func TestSuspendRejectsAppendsAndEndsOnlyResponseWaits(t *testing.T) {
 	for _, mode := range []FlushMode{FlushSync, FlushAsync} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s := openRole(t, Options{Dir: t.TempDir(), SegmentBytes: 1 << 20, Flush: mode}, Leader)
 			must(t, appendOne(t, s))
 			committed := s.log.End()
@@ -60,7 +62,7 @@ func TestSuspendRejectsAppendsAndEndsOnlyResponseWaits(t *testing.T) {
 }
 
 func TestStopCommitsEndsAllWaitsAndRunStops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		o := Options{Dir: t.TempDir(), SegmentBytes: 1 << 20}
 		s := openRole(t, o, Leader)
 		ctx, cancel := context.WithCancel(t.Context())

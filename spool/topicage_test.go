@@ -2,13 +2,14 @@ package spool
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A topic with an age limit of its own: its old messages are not read any more,
 // those of others are, and a cursor that holds holds them.
-func TestTopicMaxAge(t *testing.T) { synctest.Test(t, testTopicMaxAge) }
+func TestTopicMaxAge(t *testing.T) { fixture.Bubble(t, testTopicMaxAge) }
 
 func testTopicMaxAge(t *testing.T) {
 	for _, keep := range []bool{false, true} {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -98,7 +98,7 @@ func TestTruncationCutsQueuesCursorsAndIndex(t *testing.T) {
 }
 
 func TestTruncationRejectsOtherOffsets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		o := testOptions(t, t.TempDir())
 		o.SegmentBytes = 16 << 10
 		c := newTruncation(t, o)

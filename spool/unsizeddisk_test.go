@@ -6,9 +6,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -52,7 +52,7 @@ func newUnsizedStore(t *testing.T) *sizedStore {
 
 // The disk is smaller than one segment, so the store must end that early to free anything.
 func TestSidecarOnAFullDiskWithoutASizeKeepsMessagesAndRecovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newUnsizedStore(t)
 		s.restart()
 		if st := s.Stats(); st.DiskFree != -1 || s.Writable() != nil {
@@ -87,7 +87,7 @@ func (d lateBallastDisk) Create(name string) (segment.File, error) {
 }
 
 func TestFillingLeavesSpaceForTheBallastOnADiskWithoutASize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newUnsizedStore(t)
 		s.options.FS = lateBallastDisk{s.options.FS}
 		s.restart()
@@ -98,7 +98,7 @@ func TestFillingLeavesSpaceForTheBallastOnADiskWithoutASize(t *testing.T) {
 }
 
 func TestWriteThatFailsJustBeforeADeletionDoesNotShrinkADiskWithoutASize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newUnsizedStore(t)
 		s.options.FS = retiringDisk{s.options.FS, func() { _ = s.UseBallast(func() error { return syscall.ENOSPC }) }}
 		s.restart()
@@ -128,7 +128,7 @@ func (d retiringDisk) Rename(from, to string) error {
 }
 
 func TestBrokerOnAFullDiskWithoutASizeDeletesTheOldestMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newUnsizedStore(t).asBroker()
 		s.options.SegmentBytes = mib
 		s.restart()

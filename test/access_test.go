@@ -4,11 +4,11 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/cluster/controller/admin"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
@@ -33,7 +33,7 @@ func TestEveryServedCodeHasRights(t *testing.T) {
 
 // TestEveryCodeAsksWhoItIs (fault F62): with users, no server answers any request without the
 // signature of one who may, and who may only look changes nothing.
-func TestEveryCodeAsksWhoItIs(t *testing.T) { synctest.Test(t, testEveryCodeAsksWhoItIs) }
+func TestEveryCodeAsksWhoItIs(t *testing.T) { fixture.Bubble(t, testEveryCodeAsksWhoItIs) }
 
 func testEveryCodeAsksWhoItIs(t *testing.T) {
 	network := memnet.New()

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -91,7 +90,7 @@ func TestNoLogLevelHidesAnEntry(t *testing.T) {
 }
 
 func TestAuditLogDropsItsOldestEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const count = 5000
 		dir := t.TempDir()
 		c := openControl(t, dir, Options{})
@@ -111,7 +110,7 @@ func TestAuditLogDropsItsOldestEntries(t *testing.T) {
 }
 
 func TestPowerCutKeepsConfirmedEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		for _, small := range []int{0, 1 << 20} { // with and without a journal
 			c, fsys := openOnFaultFS(t, t.TempDir())
 			c.audit.Load().file.Small = small
@@ -130,7 +129,7 @@ func TestPowerCutKeepsConfirmedEntries(t *testing.T) {
 }
 
 func TestEntriesOutlastAFullOrStalledDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, resume := t.TempDir(), make(chan struct{})
 		c, fsys := openOnFaultFS(t, dir)
 		fsys.SetHook(func(op faultfs.Op) *faultfs.Fault {
@@ -155,7 +154,7 @@ func TestEntriesOutlastAFullOrStalledDisk(t *testing.T) {
 }
 
 func TestNextMasterContinuesTheAuditLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c, err := NewReplicated(t.TempDir(), "", Options{})
 		fixture.Must(t, err, c.Lead(segment.OS()))
 		c.Record(fleet.AuditEntry{Object: "a"})

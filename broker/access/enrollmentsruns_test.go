@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"maps"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -71,7 +70,7 @@ func (m *probingMaster) connect(responds bool) {
 // A gateway that was frozen still opens the tunnels that a host has asked for before it lost power.
 func TestConnectionThatArrivesDuringAProbeMustRespondToo(t *testing.T) {
 	for responds, want := range map[bool]string{false: "", true: "first"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := newProbingMaster(t)
 			m.connect(false)
 			time.AfterFunc(time.Second, func() { m.connect(responds) })
@@ -103,7 +102,7 @@ func TestInterruptedProbeGivesNoVerdict(t *testing.T) {
 	}
 	for name, build := range requests {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				m := newProbingMaster(t)
 				m.connect(false)
 				code, request := build(m)

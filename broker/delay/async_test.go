@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -23,7 +23,7 @@ func TestPowerCutBeforeTheFlushOfWhatCame(t *testing.T) {
 		so.Flush, so.FlushInterval, so.SegmentBytes = spool.FlushAsync, time.Minute, 64<<10
 	}
 	for _, moves := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			dir, c := t.TempDir(), newClock()
 			disk, err := faultfs.New(dir)
 			if err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
@@ -45,7 +46,7 @@ func at(ms int64, body string) message.Message {
 // TestTimesFarOff (fault F41): a message comes when its time is there and not a millisecond
 // earlier, however far off that was and whatever file of the timer log it was in, once.
 func TestTimesFarOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		s := start(t, t.TempDir(), c.wall)
 		began := c.ms.Load()
@@ -83,7 +84,7 @@ func TestTimesFarOff(t *testing.T) {
 // TestClockIsSet (fault F44): messages that came while the clock was wrong, or wait while it
 // is set, come when it says so, and not before.
 func TestClockIsSet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		s := start(t, t.TempDir(), c.wall)
 		noon := c.ms.Load()
@@ -132,7 +133,7 @@ func TestClockIsSet(t *testing.T) {
 // TestMoreThanMemoryHas: messages of which few are in memory at a time come in the order of
 // their times, each once, while others keep coming.
 func TestMoreThanMemoryHas(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		s := start(t, t.TempDir(), c.wall, func(_ *Options, so *spool.Options) {
 			so.SegmentBytes, so.Flush, so.Index = 16<<20, spool.FlushAsync, index.Geometry{}

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -90,7 +90,7 @@ func traffic(t *testing.T, s *store, c *clock, rng *rand.Rand, kept func(func(*p
 // TestPowerCut (fault F41): whenever the power goes, every message that was accepted comes,
 // none early, none that was taken back, and none twice.
 func TestPowerCut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, rng := t.TempDir(), rand.New(rand.NewPCG(7, 5))
 		disk, err := faultfs.New(dir)
 		if err != nil {

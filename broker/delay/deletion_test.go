@@ -4,11 +4,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // The deletion holds the timer's lock while it waits. With a sync.Mutex, virtual time would stop and this test would hang.
 func TestASlowDeletionPostponesDeliveriesOfOtherTopics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := start(t, t.TempDir())
 		s.send(in(time.Second, "due meanwhile"))
 		synctest.Wait()

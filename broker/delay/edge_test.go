@@ -10,10 +10,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -69,7 +69,7 @@ func storeOfFirstRelease(t *testing.T, dir string, c *clock, changes ...change) 
 }
 
 func TestOldRecordsCountFromTheirStoreTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		storeOfFirstRelease(t, dir, c)
 		want := []string{"plain", "overdue", "malformed"}
@@ -89,7 +89,7 @@ func TestOldRecordsCountFromTheirStoreTime(t *testing.T) {
 func TestPowerCutDuringTheMigration(t *testing.T) {
 	defer func(step int64) { migrationStep = step }(migrationStep)
 	migrationStep = 400
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, images, c := t.TempDir(), t.TempDir(), newClock()
 		small := func(_ *Options, so *spool.Options) { so.SegmentBytes = 64 << 10 }
 		disk, err := faultfs.New(dir)
@@ -132,7 +132,7 @@ func TestPowerCutDuringTheMigration(t *testing.T) {
 }
 
 func TestRetentionWaitsForTheMigration(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		storeOfFirstRelease(t, dir, c)
 		s := open(t, dir, c.wall, sidecar)
@@ -148,7 +148,7 @@ func TestRetentionWaitsForTheMigration(t *testing.T) {
 }
 
 func TestPendingIsExactAfterAPowerCut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, image, c := t.TempDir(), filepath.Join(t.TempDir(), "cut"), newClock()
 		disk, err := faultfs.New(dir)
 		if err != nil {
@@ -172,7 +172,7 @@ func TestPendingIsExactAfterAPowerCut(t *testing.T) {
 }
 
 func TestRelativeDelayOutlastsAClockThatIsSetForward(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var step atomic.Int64
 		now := func() time.Time { return time.Now().Add(time.Duration(step.Load())) }
 		s := start(t, t.TempDir(), sidecar, func(o *Options, so *spool.Options) { o.Now, so.Now = now, now })

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
@@ -81,7 +80,7 @@ func smallSegments(_ *Options, so *spool.Options) { so.SegmentBytes = 64 << 10 }
 func TestEachMessageComesOnce(t *testing.T) {
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				dir, c, rng := t.TempDir(), newClock(), rand.New(rand.NewPCG(seed, 1))
 				levels := func(o *Options, so *spool.Options) {
 					o.Levels = message.DelayLevels{time.Second, 9 * time.Second, 4 * time.Second}[rng.IntN(3):]
@@ -134,7 +133,7 @@ func sendSome(s *store, c *clock, rng *rand.Rand, prefix string) (owed []string)
 }
 
 func TestRecallAfterACrashKnowsOfTheRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		s, due := start(t, dir, c.wall), c.ms.Load()+1000
 		s.send(at(due, "released"))
@@ -148,7 +147,7 @@ func TestRecallAfterACrashKnowsOfTheRelease(t *testing.T) {
 
 // The two logs have records at the same offsets, so only the store times tell them apart.
 func TestMarksOfAnotherLogSuppressNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		due := c.ms.Load() + 5000
 		fill := func() *store {
@@ -179,7 +178,7 @@ func (f foreignCursors) Position(id landing.ID) (sequence, fingerprint int64, ok
 
 // A replica of an earlier release stores no marks while it is the master.
 func TestRunsWithAndWithoutMarksAlternate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c, rng := t.TempDir(), newClock(), rand.New(rand.NewPCG(1, 2))
 		var want []string
 		for run := range 6 {
@@ -199,7 +198,7 @@ func TestRunsWithAndWithoutMarksAlternate(t *testing.T) {
 }
 
 func TestCopiesForRetentionAreReleasedAndCountedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		s := start(t, dir, c.wall)
 		s.send(in(time.Hour, "timer"), mail("level", message.PropertyDelay, "18"))
@@ -221,7 +220,7 @@ func TestCopiesForRetentionAreReleasedAndCountedOnce(t *testing.T) {
 }
 
 func TestReleaseNeedsNoSpaceForTheCursors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		disk, err := faultfs.New(dir)
 		fixture.Must(t, err)
@@ -239,7 +238,7 @@ func TestReleaseNeedsNoSpaceForTheCursors(t *testing.T) {
 }
 
 func TestMessageWithoutRoomForItsMarksIsReleased(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		s, m := start(t, t.TempDir(), c.wall, smallSegments), in(time.Second, "large")
 		fixture.Must(t, s.SetAside(&m))
@@ -253,7 +252,7 @@ func TestMessageWithoutRoomForItsMarksIsReleased(t *testing.T) {
 }
 
 func TestRecallHoldsWhenARestartSplitsItsMillisecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		due := c.ms.Load() + 1000
 		run := func(failing string) *store {

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -21,7 +21,7 @@ import (
 // TestLevelOffsetOutsideOfItsQueue (fault F38): whatever the file says, messages come once.
 func TestLevelOffsetOutsideOfItsQueue(t *testing.T) {
 	for _, offsets := range []string{"{3:1002}", "{3:-5}", "{3:0}", "{}", "{3:1,99:7}"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			c, dir := newClock(), t.TempDir()
 			s := start(t, dir, c.wall)
 			s.send(mail("0", message.PropertyDelay, "3"), mail("1", message.PropertyDelay, "3"))
@@ -45,7 +45,7 @@ func TestLevelOffsetOutsideOfItsQueue(t *testing.T) {
 // TestFailureAmongMessages: where one of many can never be stored, and the disk fails while the
 // others are, each of these comes once however often that is tried again.
 func TestFailureAmongMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		s := start(t, t.TempDir(), c.wall)
 		for i := range 10 {
@@ -78,7 +78,7 @@ func TestFailureAmongMessages(t *testing.T) {
 // TestDeliveryThatFails (fault F39): messages that cannot be stored when they are due come
 // once and in order when they can be; one that never can does not hold up the others.
 func TestDeliveryThatFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		s := start(t, t.TempDir(), c.wall)
 		var want []string
@@ -144,7 +144,7 @@ func TestTimerLogIsAnIndex(t *testing.T) {
 	} {
 		for _, running := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " running ", running), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
 					c, dir := newClock(), t.TempDir()
 					s := start(t, dir, c.wall)
 					var want []string
@@ -194,7 +194,7 @@ func flip(path string, at int) error {
 // TestLogThatLostItsEnd (fault F40): progress may be ahead of a log that was not flushed.
 // New messages come nevertheless.
 func TestLogThatLostItsEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		disk, err := faultfs.New(dir)
 		if err != nil {
@@ -235,7 +235,7 @@ func TestLogThatLostItsEnd(t *testing.T) {
 // TestApachesTimers: what waits in the timer wheel of Apache's broker comes, what that has
 // delivered does not, nor twice what it has stored anew, and its recalls count.
 func TestApachesTimers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c, dir := newClock(), t.TempDir()
 		s := open(t, dir, c.wall)
 		noon := c.ms.Load()

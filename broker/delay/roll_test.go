@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -47,7 +47,7 @@ func flood(t *testing.T, s *store, bytes int64) (refused int) {
 // TestRetentionKeepsWhatWaits: a message waits for years in a log that keeps 256 KiB, as
 // does a recall, and each comes once. Producers are not refused for it.
 func TestRetentionKeepsWhatWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		limited := func(_ *Options, so *spool.Options) { so.SegmentBytes, so.MaxBytes = 64<<10, 256<<10 }
 		dir := t.TempDir()
@@ -108,7 +108,7 @@ func wantAfterYear(t *testing.T, s *store, c *clock, want []string) {
 // TestFullDiskIsEmptied: a disk that is nearly full gets its room back though messages wait in
 // the oldest file, and those that are due meanwhile come.
 func TestFullDiskIsEmptied(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		disk, err := faultfs.New(dir)
 		if err != nil {
@@ -139,7 +139,7 @@ func TestFullDiskIsEmptied(t *testing.T) {
 //test:long
 func TestStoreFullOfWhatWaits(t *testing.T) {
 	for _, kind := range []string{"timer", "level"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			c := newClock()
 			s := start(t, t.TempDir(), c.wall, func(_ *Options, so *spool.Options) { so.SegmentBytes, so.MaxBytes = 2<<20, 8<<20 })
 			sent := 0

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/offline"
 )
 
 func TestScanFindsWhatWaitsOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir, due := t.TempDir(), time.Now().Add(time.Hour).UnixMilli()
 		s := start(t, dir, func(_ *Options, so *spool.Options) { so.SegmentBytes, so.MaxBytes = 64<<10, 256<<10 })
 		local := at(due, "local copy")

@@ -3,16 +3,16 @@ package delay
 import (
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // TestNeverEarly: whatever way a message asks for later delivery, it comes when the time is
 // there, to the millisecond, and not before.
 func TestNeverEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := start(t, t.TempDir())
 		began := time.Now()
 		want := map[string]time.Duration{

@@ -22,7 +22,7 @@ func TestStepChangesNoDelay(t *testing.T) {
 		for _, when := range []string{"running", "stopped", "crash"} {
 			for _, edge := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%v %s %t", step, when, edge), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) { testStepChangesNoDelay(t, step, when, edge) })
+					fixture.Bubble(t, func(t *testing.T) { testStepChangesNoDelay(t, step, when, edge) })
 				})
 			}
 		}
@@ -92,7 +92,7 @@ func testStepChangesNoDelay(t *testing.T, step time.Duration, when string, edge 
 }
 
 func TestDurationFromAClockAheadBeginsAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var h hostclock.Host
 		onHost := func(o *Options, so *spool.Options) { o.Now, o.Monotonic, so.Clock = h.Now, true, h.Boot() }
 		h.Set(8 * time.Hour)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -67,7 +68,7 @@ func sql(topic, expression string, version int64) protocol.SubscriptionData {
 // that have left, forgets them after a day, and survives a restart.
 func TestFilterFileFollowsTheConsumers(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "consumerFilter.json")
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := &consumers{subs: map[string][]protocol.SubscriptionData{}}
 		run := func() (stop func()) {
 			table, err := OpenTable(segment.OS(), path, TableOptions{

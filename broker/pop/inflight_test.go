@@ -7,10 +7,10 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -173,7 +173,7 @@ func TestOneGroupCannotTakeAllRoom(t *testing.T) {
 // TestTimeOfChecks: what falls due does not depend on the wall clock, and neither does a
 // restart with another clock keep a message away for longer than it was asked to.
 func TestTimeOfChecks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "f")
 		step := time.Duration(0)
 		wall := func() time.Time { return time.Now().Add(step) }

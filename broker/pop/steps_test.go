@@ -2,15 +2,15 @@ package pop
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestRestartAfterAStepKeepsInvisibleTimes(t *testing.T) {
 	for _, step := range []time.Duration{-8 * time.Hour, 8 * time.Hour} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			then := time.Now().Add(step).UnixMilli()
 			row := checkRow{Visible: then + 60_000, Wait: 60_000, NotBefore: duetime.Mark(time.Now().Add(time.Minute))}
 			o := (*order)(nil).follow(nil, then, then, 60_000, []int64{0, 1}, 0).hide(1, then+90_000)

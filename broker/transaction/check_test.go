@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -45,7 +45,7 @@ func (p *producer) questions(t *testing.T) (keys []string, ends []half) {
 // message, the others every 30 s, 15 of them; then the message is where an operator finds it,
 // who may have it checked again.
 func TestHalfMessageIsCheckedThenGivenUp(t *testing.T) {
-	synctest.Test(t, testHalfMessageIsCheckedThenGivenUp)
+	fixture.Bubble(t, testHalfMessageIsCheckedThenGivenUp)
 }
 
 func testHalfMessageIsCheckedThenGivenUp(t *testing.T) {
@@ -104,7 +104,7 @@ func testHalfMessageIsCheckedThenGivenUp(t *testing.T) {
 
 // TestLateDecisionOnAMessageGivenUp is taken: nobody decided before.
 func TestLateDecisionOnAMessageGivenUp(t *testing.T) {
-	synctest.Test(t, testLateDecisionOnAMessageGivenUp)
+	fixture.Bubble(t, testLateDecisionOnAMessageGivenUp)
 }
 
 func testLateDecisionOnAMessageGivenUp(t *testing.T) {
@@ -124,7 +124,7 @@ func testLateDecisionOnAMessageGivenUp(t *testing.T) {
 
 // TestChecksCountOnlyWhenSent (fault F69): without a producer nothing is counted or written,
 // however many transactions are open, and the first one who comes is asked about all.
-func TestChecksCountOnlyWhenSent(t *testing.T) { synctest.Test(t, testChecksCountOnlyWhenSent) }
+func TestChecksCountOnlyWhenSent(t *testing.T) { fixture.Bubble(t, testChecksCountOnlyWhenSent) }
 
 func testChecksCountOnlyWhenSent(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -153,7 +153,7 @@ func testChecksCountOnlyWhenSent(t *testing.T) {
 }
 
 // TestImmunity (fault F69): a message says itself from when on it may be asked about.
-func TestImmunity(t *testing.T) { synctest.Test(t, testImmunity) }
+func TestImmunity(t *testing.T) { fixture.Bubble(t, testImmunity) }
 
 func testImmunity(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -182,7 +182,7 @@ func testImmunity(t *testing.T) {
 
 // TestAnyProducerOfTheGroupIsAsked, in turn, but for those who have gone or take nothing.
 func TestAnyProducerOfTheGroupIsAsked(t *testing.T) {
-	synctest.Test(t, testAnyProducerOfTheGroupIsAsked)
+	fixture.Bubble(t, testAnyProducerOfTheGroupIsAsked)
 }
 
 func testAnyProducerOfTheGroupIsAsked(t *testing.T) {
@@ -205,7 +205,7 @@ func testAnyProducerOfTheGroupIsAsked(t *testing.T) {
 
 // TestNumberOfChecksSurvivesARestart: 15 are the most, not 15 for each start.
 func TestNumberOfChecksSurvivesARestart(t *testing.T) {
-	synctest.Test(t, testNumberOfChecksSurvivesARestart)
+	fixture.Bubble(t, testNumberOfChecksSurvivesARestart)
 }
 
 func testNumberOfChecksSurvivesARestart(t *testing.T) {
@@ -226,7 +226,7 @@ func testNumberOfChecksSurvivesARestart(t *testing.T) {
 // TestOpenMessagesOutliveRetention: they are stored anew before the log's beginning goes, and
 // a producer who knows the old place still decides.
 func TestOpenMessagesOutliveRetention(t *testing.T) {
-	synctest.Test(t, testOpenMessagesOutliveRetention)
+	fixture.Bubble(t, testOpenMessagesOutliveRetention)
 }
 
 func testOpenMessagesOutliveRetention(t *testing.T) {
@@ -257,7 +257,7 @@ func testOpenMessagesOutliveRetention(t *testing.T) {
 // TestRetentionWaitsForOpenMessages: a small log that fills up between two rounds, or whose
 // messages were all too old when it was opened, keeps what is open until it was stored anew.
 func TestRetentionWaitsForOpenMessages(t *testing.T) {
-	synctest.Test(t, testRetentionWaitsForOpenMessages)
+	fixture.Bubble(t, testRetentionWaitsForOpenMessages)
 }
 
 func testRetentionWaitsForOpenMessages(t *testing.T) {
@@ -301,7 +301,7 @@ func testRetentionWaitsForOpenMessages(t *testing.T) {
 }
 
 // TestLostHalfMessageIsCounted: one that is damaged does not vanish silently.
-func TestLostHalfMessageIsCounted(t *testing.T) { synctest.Test(t, testLostHalfMessageIsCounted) }
+func TestLostHalfMessageIsCounted(t *testing.T) { fixture.Bubble(t, testLostHalfMessageIsCounted) }
 
 func testLostHalfMessageIsCounted(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -324,7 +324,7 @@ func testLostHalfMessageIsCounted(t *testing.T) {
 // TestOldMessagesDoNotHoldTheGroupBack (fault F69): where the group is in both topics goes on
 // though a transaction stays open, and nothing is given up before its time.
 func TestOldMessagesDoNotHoldTheGroupBack(t *testing.T) {
-	synctest.Test(t, testOldMessagesDoNotHoldTheGroupBack)
+	fixture.Bubble(t, testOldMessagesDoNotHoldTheGroupBack)
 }
 
 func testOldMessagesDoNotHoldTheGroupBack(t *testing.T) {

@@ -3,10 +3,10 @@ package transaction
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -15,7 +15,7 @@ import (
 
 // TestClockThatWasWrong (fault F44): a transaction that began while the clock was far ahead is
 // asked about as soon as any other, once a broker has started with the right time.
-func TestClockThatWasWrong(t *testing.T) { synctest.Test(t, testClockThatWasWrong) }
+func TestClockThatWasWrong(t *testing.T) { fixture.Bubble(t, testClockThatWasWrong) }
 
 func testClockThatWasWrong(t *testing.T) {
 	const ahead = 25 * 365 * 24 * time.Hour
@@ -61,7 +61,7 @@ func TestStepChangesNoWait(t *testing.T) {
 	for _, step := range []time.Duration{20 * time.Second, -20 * time.Second, 8 * time.Hour, -8 * time.Hour} {
 		for _, when := range []string{"before", "during", "crash", "reboot"} {
 			t.Run(fmt.Sprint(step, when), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { testStepChangesNoWait(t, step, when) })
+				fixture.Bubble(t, func(t *testing.T) { testStepChangesNoWait(t, step, when) })
 			})
 		}
 	}
@@ -93,7 +93,7 @@ func testStepChangesNoWait(t *testing.T, step time.Duration, when string) {
 }
 
 func TestTimeOffCountsBetweenConfirmedClocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var host hostclock.Host
 		host.Synchronize()
 		b := start(t, t.TempDir(), onClock(host.Boot()))
@@ -109,7 +109,7 @@ func TestTimeOffCountsBetweenConfirmedClocks(t *testing.T) {
 
 func TestLongestOpenTimeIgnoresTheProducersClock(t *testing.T) {
 	for _, ahead := range []time.Duration{-1000 * time.Hour, 1000 * time.Hour} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			var host hostclock.Host
 			b := start(t, t.TempDir(), onClock(host.Boot()))
 			b.pass(ahead) // moves only the time of birth

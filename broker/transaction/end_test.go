@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -15,7 +15,7 @@ import (
 
 // TestEndsAsApachesBrokerWritesThem compares what is stored, field by field.
 func TestEndsAsApachesBrokerWritesThem(t *testing.T) {
-	synctest.Test(t, testEndsAsApachesBrokerWritesThem)
+	fixture.Bubble(t, testEndsAsApachesBrokerWritesThem)
 }
 
 func testEndsAsApachesBrokerWritesThem(t *testing.T) {
@@ -56,7 +56,7 @@ func testEndsAsApachesBrokerWritesThem(t *testing.T) {
 
 // TestFirstDecisionCounts, before and after a restart of either kind: the same again is
 // fine, the other is refused with a code that says so.
-func TestFirstDecisionCounts(t *testing.T) { synctest.Test(t, testFirstDecisionCounts) }
+func TestFirstDecisionCounts(t *testing.T) { fixture.Bubble(t, testFirstDecisionCounts) }
 
 func testFirstDecisionCounts(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -82,7 +82,7 @@ func testFirstDecisionCounts(t *testing.T) {
 }
 
 // TestDecisionsOfOneBurst: a burst has one append, and its first decision counts.
-func TestDecisionsOfOneBurst(t *testing.T) { synctest.Test(t, testDecisionsOfOneBurst) }
+func TestDecisionsOfOneBurst(t *testing.T) { fixture.Bubble(t, testDecisionsOfOneBurst) }
 
 func testDecisionsOfOneBurst(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -103,7 +103,7 @@ func testDecisionsOfOneBurst(t *testing.T) {
 // TestNobodyWaitsForOneWayRequests, which are most: they need no flush of their own, and the
 // first decision counts from when it is in the log.
 func TestNobodyWaitsForOneWayRequests(t *testing.T) {
-	synctest.Test(t, testNobodyWaitsForOneWayRequests)
+	fixture.Bubble(t, testNobodyWaitsForOneWayRequests)
 }
 
 func testNobodyWaitsForOneWayRequests(t *testing.T) {
@@ -140,7 +140,7 @@ func testNobodyWaitsForOneWayRequests(t *testing.T) {
 }
 
 // TestWrongRequests: what names no half message, or another one than it says, ends nothing.
-func TestWrongRequests(t *testing.T) { synctest.Test(t, testWrongRequests) }
+func TestWrongRequests(t *testing.T) { fixture.Bubble(t, testWrongRequests) }
 
 func testWrongRequests(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -174,7 +174,7 @@ func testWrongRequests(t *testing.T) {
 
 // TestRefusedStoreLeavesTransactionsOpen: nothing is lost when the store takes nothing.
 func TestRefusedStoreLeavesTransactionsOpen(t *testing.T) {
-	synctest.Test(t, testRefusedStoreLeavesTransactionsOpen)
+	fixture.Bubble(t, testRefusedStoreLeavesTransactionsOpen)
 }
 
 func testRefusedStoreLeavesTransactionsOpen(t *testing.T) {
@@ -194,7 +194,7 @@ func testRefusedStoreLeavesTransactionsOpen(t *testing.T) {
 
 // TestOneBadEndDoesNotSpoilItsBurst: the others are stored without it.
 func TestOneBadEndDoesNotSpoilItsBurst(t *testing.T) {
-	synctest.Test(t, testOneBadEndDoesNotSpoilItsBurst)
+	fixture.Bubble(t, testOneBadEndDoesNotSpoilItsBurst)
 }
 
 func testOneBadEndDoesNotSpoilItsBurst(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -14,7 +15,7 @@ import (
 
 // TestStoreFullOfHalfMessages: a log that has nothing but open half messages refuses others,
 // and takes messages again once those were decided.
-func TestStoreFullOfHalfMessages(t *testing.T) { synctest.Test(t, testStoreFullOfHalfMessages) }
+func TestStoreFullOfHalfMessages(t *testing.T) { fixture.Bubble(t, testStoreFullOfHalfMessages) }
 
 func testStoreFullOfHalfMessages(t *testing.T) {
 	b := start(t, t.TempDir(), func(so *spool.Options, _ *Options) { so.SegmentBytes, so.MaxBytes = 4<<20, 16<<20 })

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -80,7 +80,7 @@ func powerCuts(t *testing.T, mode spool.FlushMode) {
 		list = append(list, c)
 		return nil
 	})
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		b := start(t, live, func(so *spool.Options, o *Options) {
 			so.FS, o.FS, so.Flush, so.FlushInterval = disk, disk, mode, 5*time.Millisecond
 		})
@@ -111,7 +111,7 @@ func powerCuts(t *testing.T, mode spool.FlushMode) {
 	})
 	for _, c := range list {
 		t.Run(filepath.Base(c.dir), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				if mode == spool.FlushAsync {
 					checkOnce(t, c.dir, c.begun)
 					return

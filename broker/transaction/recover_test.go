@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -18,7 +18,7 @@ import (
 
 // TestTornCommitIsFinished: of a commit that a power cut tore, the message is there and its op
 // record is not. It is committed, once, for Apache's broker too.
-func TestTornCommitIsFinished(t *testing.T) { synctest.Test(t, testTornCommitIsFinished) }
+func TestTornCommitIsFinished(t *testing.T) { fixture.Bubble(t, testTornCommitIsFinished) }
 
 func testTornCommitIsFinished(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -66,7 +66,7 @@ func TestApachesStoreIsTakenOver(t *testing.T) {
 	for _, had := range []bool{false, true} {
 		for _, long := range []bool{false, true} {
 			t.Run(fmt.Sprintf("table=%v long=%v", had, long), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { testApachesStoreIsTakenOver(t, had, long) })
+				fixture.Bubble(t, func(t *testing.T) { testApachesStoreIsTakenOver(t, had, long) })
 			})
 		}
 	}
@@ -118,7 +118,7 @@ func testApachesStoreIsTakenOver(t *testing.T, had, long bool) {
 // TestKilledApachesStoreIsTakenOver: it was asking about a message, had stored it anew, and
 // not yet noted that it passed the first one.
 func TestKilledApachesStoreIsTakenOver(t *testing.T) {
-	synctest.Test(t, testKilledApachesStoreIsTakenOver)
+	fixture.Bubble(t, testKilledApachesStoreIsTakenOver)
 }
 
 func testKilledApachesStoreIsTakenOver(t *testing.T) {
@@ -165,7 +165,7 @@ func testKilledApachesStoreIsTakenOver(t *testing.T) {
 // Apache's broker asks about a message until it has noted its end, and makes a copy of the last
 // copy each time. None of them opens the transaction again.
 func TestCopiesOfAnEndedTransactionStayEnded(t *testing.T) {
-	synctest.Test(t, testCopiesOfAnEndedTransactionStayEnded)
+	fixture.Bubble(t, testCopiesOfAnEndedTransactionStayEnded)
 }
 
 func testCopiesOfAnEndedTransactionStayEnded(t *testing.T) {
@@ -190,7 +190,9 @@ func testCopiesOfAnEndedTransactionStayEnded(t *testing.T) {
 
 // TestStoreIsLeftForApachesBroker: its rule, that a half message is open from where the group
 // is on unless an op record from there on names it, finds what is open.
-func TestStoreIsLeftForApachesBroker(t *testing.T) { synctest.Test(t, testStoreIsLeftForApachesBroker) }
+func TestStoreIsLeftForApachesBroker(t *testing.T) {
+	fixture.Bubble(t, testStoreIsLeftForApachesBroker)
+}
 
 func testStoreIsLeftForApachesBroker(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -241,7 +243,7 @@ func (b *bench) old(key string, flag message.SysFlag, of int64) half {
 
 // TestTransactionsOfRocketMQ3: half messages that are in no queue are found, once, and can be
 // decided and checked like others.
-func TestTransactionsOfRocketMQ3(t *testing.T) { synctest.Test(t, testTransactionsOfRocketMQ3) }
+func TestTransactionsOfRocketMQ3(t *testing.T) { fixture.Bubble(t, testTransactionsOfRocketMQ3) }
 
 func testTransactionsOfRocketMQ3(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -305,7 +307,7 @@ func TestDamagedFilesAreMadeAnew(t *testing.T) {
 	for what, change := range damage {
 		for _, files := range [][]string{{"table"}, {"redo"}, {"table", "redo"}, {"table", "table.bak", "redo"}} {
 			t.Run(fmt.Sprint(what, files), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { testDamagedFilesAreMadeAnew(t, files, change) })
+				fixture.Bubble(t, func(t *testing.T) { testDamagedFilesAreMadeAnew(t, files, change) })
 			})
 		}
 	}
@@ -343,7 +345,7 @@ func testDamagedFilesAreMadeAnew(t *testing.T, files []string, change func([]byt
 
 // TestStartReadsWhatIsNew: a start with a table reads the log from its last mark on, and a log
 // without transactions is marked, too.
-func TestStartReadsWhatIsNew(t *testing.T) { synctest.Test(t, testStartReadsWhatIsNew) }
+func TestStartReadsWhatIsNew(t *testing.T) { fixture.Bubble(t, testStartReadsWhatIsNew) }
 
 func testStartReadsWhatIsNew(t *testing.T) {
 	b := start(t, t.TempDir(), func(so *spool.Options, _ *Options) { so.SegmentBytes, so.Flush = 16<<20, spool.FlushAsync })
@@ -390,7 +392,7 @@ func TestManyDecisions(t *testing.T) {
 }
 
 // TestTornMoveIsOneTransaction: a power cut took the op record that ends the old place.
-func TestTornMoveIsOneTransaction(t *testing.T) { synctest.Test(t, testTornMoveIsOneTransaction) }
+func TestTornMoveIsOneTransaction(t *testing.T) { fixture.Bubble(t, testTornMoveIsOneTransaction) }
 
 func testTornMoveIsOneTransaction(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -424,7 +426,7 @@ func testTornMoveIsOneTransaction(t *testing.T) {
 // TestMovesAndGivingUpAreFoundAgain without the table: the op records tell them from
 // decisions.
 func TestMovesAndGivingUpAreFoundAgain(t *testing.T) {
-	synctest.Test(t, testMovesAndGivingUpAreFoundAgain)
+	fixture.Bubble(t, testMovesAndGivingUpAreFoundAgain)
 }
 
 func testMovesAndGivingUpAreFoundAgain(t *testing.T) {
@@ -477,7 +479,7 @@ func testMovesAndGivingUpAreFoundAgain(t *testing.T) {
 
 // TestMessageTakenUpAgainSurvivesACrash that comes before the table's files know of it.
 func TestMessageTakenUpAgainSurvivesACrash(t *testing.T) {
-	synctest.Test(t, testMessageTakenUpAgainSurvivesACrash)
+	fixture.Bubble(t, testMessageTakenUpAgainSurvivesACrash)
 }
 
 func testMessageTakenUpAgainSurvivesACrash(t *testing.T) {

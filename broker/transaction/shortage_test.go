@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -27,7 +27,7 @@ func (f *shortFS) Open(name string) (segment.File, error) {
 }
 
 func TestHalfMessageStaysOpenWhileDescriptorsAreShort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		b := start(t, t.TempDir(), nil)
 		const n = 170 // so that a start does not read the third file
 		for i := range n {

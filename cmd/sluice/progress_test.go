@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"regexp"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
-func TestProgressBar(t *testing.T) { synctest.Test(t, testProgressBar) }
+func TestProgressBar(t *testing.T) { fixture.Bubble(t, testProgressBar) }
 
 func testProgressBar(t *testing.T) {
 	var screen bytes.Buffer

@@ -3,8 +3,9 @@ package main
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A lateWriter blocks until a time.
@@ -21,7 +22,7 @@ func (w lateWriter) Write(p []byte) (int, error) {
 
 func TestRunWaitsALimitedTimeForTheReaderOfAStartError(t *testing.T) {
 	for _, stall := range []time.Duration{5 * time.Second, time.Hour} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			began := time.Now()
 			log := lateWriter{began.Add(stall), make(chan string, 1)}
 			code := execute(t.Context(), []string{"run", "--pprof", "nonsense"}, streams{strings.NewReader(""), log, log, nil})

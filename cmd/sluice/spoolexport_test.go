@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -35,7 +35,7 @@ const (
 var tooLarge = strings.Repeat("x", 5000)
 
 func withDeadHost(t *testing.T, test func(*rescueSite)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		data := t.TempDir()
 		s := &rescueSite{t, memnet.New(), filepath.Join(data, "sidecar"), filepath.Join(t.TempDir(), "rescued")}
 		all := nodetest.Start(t, s.network, data, blockKeys, "sidecar.default_queues=1", "broker.default_queues=1", "broker.max_message=4KiB")
@@ -198,7 +198,7 @@ func TestRescueFailsAfterDamage(t *testing.T) {
 }
 
 func TestRescueOfOnlyDelayedMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		data := t.TempDir()
 		s := &rescueSite{t, memnet.New(), filepath.Join(data, "sidecar"), filepath.Join(t.TempDir(), "rescued")}
 		edge := nodetest.Start(t, s.network, data, "roles=sidecar", withoutTimer)

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -77,7 +77,7 @@ func fakeBroker(t *testing.T, handle handler) Target {
 }
 
 func TestPullReadsWhatSendStored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		target := newTarget()
 		n := nodetest.Start(t, target.Network, t.TempDir(), "sidecar.lanes=[{topics: [other], upstream: core}]")
 		for _, listener := range []nodetest.ListenerName{nodetest.Broker, nodetest.SidecarRocketMQ} {
@@ -109,7 +109,7 @@ func TestPullReadsWhatSendStored(t *testing.T) {
 }
 
 func TestRejectedSendsCountTowardNeitherRateNorLatency(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		target := fakeBroker(t, func(c net.Conn, n int, request *protocol.Command) {
 			code := []protocol.ResponseCode{protocol.Success, protocol.SystemBusy, protocol.FlushDiskTimeout}[n%3]
 			if code == protocol.Success {
@@ -128,7 +128,7 @@ func TestRejectedSendsCountTowardNeitherRateNorLatency(t *testing.T) {
 }
 
 func TestSendFillsItsWindowAndMatchesResponsesInAnyOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var window []int32
 		keys, perQueue := map[string]bool{}, map[int32]int{}
 		o := sendOptions(fakeBroker(t, func(c net.Conn, _ int, request *protocol.Command) {
@@ -163,7 +163,7 @@ func TestSendReportsAPartialRun(t *testing.T) {
 		"context canceled":       func(_ net.Conn, cancel func()) { cancel() },
 	} {
 		t.Run(want, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				r, err := Send(ctx, sendOptions(fakeBroker(t, func(c net.Conn, n int, request *protocol.Command) {
@@ -183,7 +183,7 @@ func TestSendReportsAPartialRun(t *testing.T) {
 }
 
 func TestSendTimesOutWhileBlockedInAWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		o := sendOptions(fakeBroker(t, func(net.Conn, int, *protocol.Command) { <-t.Context().Done() }), 1000)
 		o.Size, o.InFlight = 1<<20, 64
 		_, err := Send(t.Context(), o)
@@ -197,7 +197,7 @@ func TestPullFailsOnUnusableResponses(t *testing.T) {
 		"NO_PERMISSION": protocol.NoPermission, "only 0 messages": protocol.PullNotFound,
 	} {
 		t.Run(want, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				target := fakeBroker(t, func(c net.Conn, _ int, request *protocol.Command) {
 					body := ""
 					if code == protocol.Success {
@@ -214,7 +214,7 @@ func TestPullFailsOnUnusableResponses(t *testing.T) {
 }
 
 func TestNullAcknowledgesSendsOfAnySize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		target := newTarget()
 		l, err := target.Network.Listen(target.Addr)
 		must(t, err)

@@ -15,10 +15,10 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memfs"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -53,7 +53,7 @@ func startFloor(t *testing.T, sync bool, segmentBytes int64) *testFloor {
 
 func inBothFlushModes(t *testing.T, test func(t *testing.T, sync bool)) {
 	for _, sync := range []bool{false, true} {
-		t.Run(fmt.Sprint("sync=", sync), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, sync) }) })
+		t.Run(fmt.Sprint("sync=", sync), func(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { test(t, sync) }) })
 	}
 }
 

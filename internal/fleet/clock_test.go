@@ -2,10 +2,10 @@ package fleet
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestListOfEdgesHasTheSizeOfAWrongClock(t *testing.T) {
@@ -21,7 +21,7 @@ func TestListOfEdgesHasTheSizeOfAWrongClock(t *testing.T) {
 }
 
 func TestBrokerTellsItsTimeUnlessItDoubtsIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := clock.New(clock.Options{})
 		if got := ToldTime(TellTime(c)); !got.Equal(time.Now()) {
 			t.Errorf("got %v", got)

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -194,9 +193,9 @@ func (f *operatedFleet) checkAtRest() {
 }
 
 func TestEachEdgeHasTheChosenFileOrTheListSaysWhyNot(t *testing.T) {
-	for seed := range fixture.Seeds[uint64](30, 2) {
+	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				f := &operatedFleet{
 					modelFleet: newModelFleet(t, 3), random: rand.New(rand.NewPCG(seed, 1)),
 					images: map[string]Config{}, pinned: map[string]Version{}, finished: map[Version]bool{},

@@ -4,12 +4,13 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestHistoryIsBoundedCoversADayAndKeepsPeaks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const minutes, peakAt = 3 * 24 * 60, 60 * 60
 		table := Open(options(t.TempDir()))
 		for i := range minutes {
@@ -34,7 +35,7 @@ func TestHistoryIsBoundedCoversADayAndKeepsPeaks(t *testing.T) {
 }
 
 func TestHistoryTellsWhatChanged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		table := Open(options(t.TempDir()))
 		for _, f := range []Figures{
 			{Version: "1", Status: "degraded", Problem: "starting"},

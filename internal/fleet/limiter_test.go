@@ -3,8 +3,9 @@ package fleet
 import (
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // owners is an Access with the users of some ids, and a rate of 1 MiB for all.
@@ -29,7 +30,7 @@ func (o owners) Adopt(edges []Edge) error {
 }
 
 func TestALimiterStopsASenderThatIgnoresDelays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		l := &Limiter{access: owners{}}
 		for range 100 {
 			if due := l.Charge(&Pace{}, 1<<10); time.Until(due) > time.Millisecond || l.saturated(false) {
@@ -52,7 +53,7 @@ func TestALimiterStopsASenderThatIgnoresDelays(t *testing.T) {
 }
 
 func TestALimiterHoldsAFullWindowBackForAMinute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		l, began := &Limiter{access: owners{}, held: new(atomic.Int32)}, time.Now()
 		var pace Pace
 		for _, want := range []time.Duration{24 * time.Second, 49 * time.Second, 60 * time.Second} {

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestNewLossesAreRecognized(t *testing.T) {
@@ -46,7 +48,7 @@ func TestNewLossesAreRecognized(t *testing.T) {
 }
 
 func TestALossSurvivesACrashAndIsNotCountedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		table := Open(options(dir))
 		ctx, stop := context.WithCancel(t.Context())

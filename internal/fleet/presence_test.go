@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -26,7 +27,7 @@ func connect(t *testing.T, table *Table, id string) (closeSession func(stopping 
 }
 
 func TestAClosedSessionShowsAfterTheGraceAndThenBecomesQuiet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		table := Open(options(t.TempDir()))
 		connect(t, table, "killed")(false)
 		connect(t, table, "serviced")(true)
@@ -56,7 +57,7 @@ func TestAClosedSessionShowsAfterTheGraceAndThenBecomesQuiet(t *testing.T) {
 }
 
 func TestARestartKeepsAbsencesAndWaitsForTheOtherEdges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		table := Open(options(dir))
 		connect(t, table, "killed")(false)
@@ -77,7 +78,7 @@ func TestARestartKeepsAbsencesAndWaitsForTheOtherEdges(t *testing.T) {
 }
 
 func TestAnEdgeThatHasMovedToAnotherMasterRaisesNoAlarm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		second, o := Open(options(t.TempDir())), options(t.TempDir())
 		o.Peers = func(context.Context) (map[string]Caller, error) {
 			return map[string]Caller{"second": func(_ context.Context, req *protocol.Command) (*protocol.Command, error) {

@@ -7,10 +7,10 @@ import (
 	"log/slog"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -27,7 +27,7 @@ func refusedJoin(edge, token string) enroll.Applicant {
 }
 
 func TestOneTokenDisplacesOnlyItsOwnHosts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		table, first, last := emptyTable(t), refusedJoin("first", "a"), refusedJoin("last", "b")
 		table.Refuse(first)
 		for i := range maxApplicants + 10 {
@@ -46,7 +46,7 @@ func TestOneTokenDisplacesOnlyItsOwnHosts(t *testing.T) {
 }
 
 func TestRefusedAndAwaitedHostsDoNotHideAQuietEdge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		used, unused := emptyTable(t), emptyTable(t)
 		used.Touch("a", Peer{})
 		unused.Accept("", "a")

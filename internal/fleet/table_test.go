@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/metrics/exposition"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -51,7 +52,7 @@ func wantStates(t *testing.T, table *Table, want string) {
 }
 
 func TestStatesFollowContactsAndReports(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		table := Open(options(t.TempDir()))
 		table.Touch("old", site)
 		mustReport(t, table, plant7, site)
@@ -67,7 +68,7 @@ func TestStatesFollowContactsAndReports(t *testing.T) {
 }
 
 func TestACrashKeepsQuietEdgesAndGivesOthersTimeToReturn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		table := Open(options(dir))
 		var running sync.WaitGroup
@@ -122,7 +123,7 @@ func TestAPowerCutLeavesTheOldOrTheNewList(t *testing.T) {
 }
 
 func TestAFailedSaveIsLoggedOnceAndRepeated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		fsys, err := faultfs.New(dir)
 		if err != nil {
@@ -235,7 +236,7 @@ func TestMergeTakesTheLatestOfEachBroker(t *testing.T) {
 }
 
 func TestAnIdBelongsToItsUserUntilItIsForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		table, owner, other := Open(options(dir)), Peer{site.Addr, "seven"}, Peer{netip.IPv6Loopback(), "eight"}
 		mustReport(t, table, plant7, owner)

@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -255,7 +254,7 @@ func (f *modelFleet) wantEverywhere(v Version) {
 
 func TestWavesHoldAcrossMastersAndFailovers(t *testing.T) {
 	for seed := range uint64(12) {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			t.Log("seed", seed)
 			f, random := newModelFleet(t, 7), rand.New(rand.NewPCG(seed, 0))
 			good := f.roll(random, Rollout{Text: "good"})
@@ -287,7 +286,7 @@ func (f *modelFleet) startAt(master int, r Rollout) Version {
 }
 
 func TestFullDiskOfOneMasterHoldsUpNoOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		f := newModelFleet(t, 2)
 		late := f.edges["shop-1"]
 		f.change(func() { late.master, late.offline = 1, true })
@@ -300,7 +299,7 @@ func TestFullDiskOfOneMasterHoldsUpNoOther(t *testing.T) {
 }
 
 func TestResumedWaveSendsNoOrderOfARolloutThatWasTakenBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		f := newModelFleet(t, 1)
 		edge := f.edges["shop-0"]
 		f.change(func() { edge.offline = true })
@@ -321,7 +320,7 @@ func TestResumedWaveSendsNoOrderOfARolloutThatWasTakenBack(t *testing.T) {
 }
 
 func TestLateEdgeFailsAloneAndTriesAgainAfterAChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		f := newModelFleet(t, 3)
 		f.change(func() {
 			f.topics["shop-0"], f.topics["shop-2"], f.edges["shop-1"].offline, f.edges["shop-2"].offline = true, true, true, true
@@ -349,7 +348,7 @@ func TestLateEdgeFailsAloneAndTriesAgainAfterAChange(t *testing.T) {
 }
 
 func TestRolloutRunsOnThroughARestartOfTheCore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		f := newModelFleet(t, 3)
 		f.change(func() { f.topics["shop-0"] = true })
 		v := f.startAt(0, Rollout{Text: "needs {edge}"})
@@ -372,7 +371,7 @@ func (f *modelFleet) listed(id string) *Edge {
 }
 
 func TestMastersOfTwoReleasesStopExchanging(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var table *Table
 		var calls atomic.Int32
 		known := Rollouts{applied(1, "*")}

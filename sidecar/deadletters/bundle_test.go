@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -64,7 +64,7 @@ func TestDroppedBundleLeavesGapsOfItsMessagesOnly(t *testing.T) {
 }
 
 func TestPowerCutWhileUnpackingLosesAndRepeatsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		fsys, r := faulty(t)
 		cuts, images, limits := map[string]world{}, t.TempDir(), Settings{MaxMessages: 4}
 		r.Apply(limits)
@@ -144,7 +144,7 @@ func TestGoodMessageBehindMoreRefusalsThanPlacesIsDelivered(t *testing.T) {
 }
 
 func TestPowerCutWhileFoldingLosesAndRepeatsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		fsys, r := faulty(t)
 		names, images, limits := numberedOrders(minFolded+1), t.TempDir(), Settings{MaxMessages: minFolded}
 		r.Apply(limits)

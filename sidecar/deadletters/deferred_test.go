@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -101,7 +101,7 @@ func TestReplayBeforeTheDueTimeIsDeferredAndFreesTheKey(t *testing.T) {
 }
 
 func TestPowerCutNeitherLosesNorHastensADeferredMessage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		cuts := map[string]world{}
 		fsys, r := faulty(t)
 		images := t.TempDir()

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -25,7 +25,7 @@ func faulty(t *testing.T) (*faultfs.FS, *rig) {
 }
 
 func TestPowerCutAtEveryStepLosesAndDoublesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		type cut struct {
 			dir string
 			world
@@ -71,7 +71,7 @@ func TestPowerCutAtEveryStepLosesAndDoublesNothing(t *testing.T) {
 }
 
 func TestParkingAndDroppingWorkOnAFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		fsys, r := faulty(t)
 		fsys.SetFree(1 << 30)
 		r.settle()

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -56,7 +56,7 @@ type unsynced struct{ segment.File }
 func (unsynced) Sync() error { return nil }
 
 func inRig(t *testing.T, settings Settings, test func(*testing.T, *rig)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newRig(t, cramped{segment.OS()}, t.TempDir(), settings)) })
+	fixture.Bubble(t, func(t *testing.T) { test(t, newRig(t, cramped{segment.OS()}, t.TempDir(), settings)) })
 }
 
 func newRig(t *testing.T, fsys segment.FS, root string, settings Settings) *rig {

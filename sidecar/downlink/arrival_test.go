@@ -6,11 +6,11 @@ import (
 	"maps"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -33,7 +33,7 @@ func testLink(ttl time.Duration, refuse func() error) (*link, *[]ingest.Message)
 
 func TestTimeToLiveGoesByTheUpstreamsClockAndRunsWhileBlocked(t *testing.T) {
 	for _, year := range []int{1971, 2040} { // the bubble's clock says 2000
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			there, opens := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC), time.Now().Add(10*time.Minute)
 			l, stored := testLink(time.Hour, func() error {
 				if time.Now().Before(opens) {

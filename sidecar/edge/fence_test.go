@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -31,7 +31,7 @@ func replicatedPair(t *testing.T) (s *site, c *core, deposed *atomic.Bool) {
 }
 
 func TestDeposedMasterDoesNotUseANewClaim(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, c, deposed := replicatedPair(t)
 		s.put("a")
 		deposed.Store(true)
@@ -43,7 +43,7 @@ func TestDeposedMasterDoesNotUseANewClaim(t *testing.T) {
 }
 
 func TestFailedSaveStopsOnlyADeposedMaster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, c, deposed := replicatedPair(t)
 		s.put("a b")
 		s.disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
@@ -62,7 +62,7 @@ func TestFailedSaveStopsOnlyADeposedMaster(t *testing.T) {
 }
 
 func TestDeposedMasterFailsTheCoresProbe(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, c, deposed := replicatedPair(t)
 		var toEdge atomic.Pointer[remoting.Conn]
 		c.meddle(protocol.OpenLanding, func(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {

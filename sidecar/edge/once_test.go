@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -20,7 +20,7 @@ import (
 )
 
 func TestLostAnswersAndCrashesMakeNoDoubles(t *testing.T) {
-	synctest.Test(t, testLostAnswersAndCrashesMakeNoDoubles)
+	fixture.Bubble(t, testLostAnswersAndCrashesMakeNoDoubles)
 }
 
 func testLostAnswersAndCrashesMakeNoDoubles(t *testing.T) {
@@ -36,7 +36,9 @@ func testLostAnswersAndCrashesMakeNoDoubles(t *testing.T) {
 	s.reports()
 }
 
-func TestTracksHaveCursorsOfTheirOwn(t *testing.T) { synctest.Test(t, testTracksHaveCursorsOfTheirOwn) }
+func TestTracksHaveCursorsOfTheirOwn(t *testing.T) {
+	fixture.Bubble(t, testTracksHaveCursorsOfTheirOwn)
+}
 
 func testTracksHaveCursorsOfTheirOwn(t *testing.T) {
 	s, c := pair(t)
@@ -50,7 +52,7 @@ func testTracksHaveCursorsOfTheirOwn(t *testing.T) {
 	c.has("c d a b")
 }
 
-func TestAStandInHasCursorsOfItsOwn(t *testing.T) { synctest.Test(t, testAStandInHasCursorsOfItsOwn) }
+func TestAStandInHasCursorsOfItsOwn(t *testing.T) { fixture.Bubble(t, testAStandInHasCursorsOfItsOwn) }
 
 func testAStandInHasCursorsOfItsOwn(t *testing.T) {
 	s, c := pair(t)
@@ -77,7 +79,7 @@ func padded(words string) string {
 }
 
 func TestPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
-	synctest.Test(t, testPipelinedRequestsDoNotLandBehindOneThatFailed)
+	fixture.Bubble(t, testPipelinedRequestsDoNotLandBehindOneThatFailed)
 }
 
 func testPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
@@ -106,7 +108,7 @@ func testPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
 }
 
 func TestPoisonIsNamedAndTheRestGoesOn(t *testing.T) {
-	synctest.Test(t, testPoisonIsNamedAndTheRestGoesOn)
+	fixture.Bubble(t, testPoisonIsNamedAndTheRestGoesOn)
 }
 
 func testPoisonIsNamedAndTheRestGoesOn(t *testing.T) {
@@ -121,7 +123,9 @@ func testPoisonIsNamedAndTheRestGoesOn(t *testing.T) {
 	s.reports()
 }
 
-func TestCompressedRequestsLandPlain(t *testing.T) { synctest.Test(t, testCompressedRequestsLandPlain) }
+func TestCompressedRequestsLandPlain(t *testing.T) {
+	fixture.Bubble(t, testCompressedRequestsLandPlain)
+}
 
 func testCompressedRequestsLandPlain(t *testing.T) {
 	s, c := pair(t)
@@ -152,7 +156,7 @@ func TestNewMessagesAtOldOffsetsAreNeverTakenForDoubles(t *testing.T) {
 	} {
 		for _, words := range []string{"a", "a b c"} { // short of the cursor, and beyond it
 			t.Run(name+"/"+words, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
 					s, c := pair(t)
 					s.put("a b")
 					s.send(0, 2)
@@ -170,7 +174,7 @@ func TestNewMessagesAtOldOffsetsAreNeverTakenForDoubles(t *testing.T) {
 	}
 }
 
-func TestACopiedSpoolGetsANewEpoch(t *testing.T) { synctest.Test(t, testACopiedSpoolGetsANewEpoch) }
+func TestACopiedSpoolGetsANewEpoch(t *testing.T) { fixture.Bubble(t, testACopiedSpoolGetsANewEpoch) }
 
 func testACopiedSpoolGetsANewEpoch(t *testing.T) {
 	s, c := pair(t)
@@ -193,7 +197,7 @@ func testACopiedSpoolGetsANewEpoch(t *testing.T) {
 }
 
 func TestWhatWasNeverSentIsNotPassedOver(t *testing.T) {
-	synctest.Test(t, testWhatWasNeverSentIsNotPassedOver)
+	fixture.Bubble(t, testWhatWasNeverSentIsNotPassedOver)
 }
 
 func testWhatWasNeverSentIsNotPassedOver(t *testing.T) {
@@ -205,7 +209,7 @@ func testWhatWasNeverSentIsNotPassedOver(t *testing.T) {
 }
 
 func TestAPassingReadErrorIsNoReasonForANewEpoch(t *testing.T) {
-	synctest.Test(t, testAPassingReadErrorIsNoReasonForANewEpoch)
+	fixture.Bubble(t, testAPassingReadErrorIsNoReasonForANewEpoch)
 }
 
 func testAPassingReadErrorIsNoReasonForANewEpoch(t *testing.T) {
@@ -230,7 +234,7 @@ func testAPassingReadErrorIsNoReasonForANewEpoch(t *testing.T) {
 }
 
 func TestAFullDiskDoesNotStopForwarding(t *testing.T) {
-	synctest.Test(t, testAFullDiskDoesNotStopForwarding)
+	fixture.Bubble(t, testAFullDiskDoesNotStopForwarding)
 }
 
 func testAFullDiskDoesNotStopForwarding(t *testing.T) {
@@ -251,7 +255,7 @@ func testAFullDiskDoesNotStopForwarding(t *testing.T) {
 }
 
 func TestAnUpstreamWithAnEmptyDiskIsReportedAndServed(t *testing.T) {
-	synctest.Test(t, testAnUpstreamWithAnEmptyDiskIsReportedAndServed)
+	fixture.Bubble(t, testAnUpstreamWithAnEmptyDiskIsReportedAndServed)
 }
 
 func testAnUpstreamWithAnEmptyDiskIsReportedAndServed(t *testing.T) {
@@ -267,7 +271,7 @@ func testAnUpstreamWithAnEmptyDiskIsReportedAndServed(t *testing.T) {
 }
 
 func TestANewRouteAsksTheOldBrokerFirst(t *testing.T) {
-	synctest.Test(t, testANewRouteAsksTheOldBrokerFirst)
+	fixture.Bubble(t, testANewRouteAsksTheOldBrokerFirst)
 }
 
 func testANewRouteAsksTheOldBrokerFirst(t *testing.T) {
@@ -288,7 +292,7 @@ func testANewRouteAsksTheOldBrokerFirst(t *testing.T) {
 }
 
 func TestAnOldBrokerThatStaysAwayLeavesAnUncertainRange(t *testing.T) {
-	synctest.Test(t, testAnOldBrokerThatStaysAwayLeavesAnUncertainRange)
+	fixture.Bubble(t, testAnOldBrokerThatStaysAwayLeavesAnUncertainRange)
 }
 
 func testAnOldBrokerThatStaysAwayLeavesAnUncertainRange(t *testing.T) {
@@ -311,7 +315,7 @@ func testAnOldBrokerThatStaysAwayLeavesAnUncertainRange(t *testing.T) {
 }
 
 func TestOnlyNotSupportedLeadsToPlainSends(t *testing.T) {
-	synctest.Test(t, testOnlyNotSupportedLeadsToPlainSends)
+	fixture.Bubble(t, testOnlyNotSupportedLeadsToPlainSends)
 }
 
 func testOnlyNotSupportedLeadsToPlainSends(t *testing.T) {
@@ -330,7 +334,7 @@ func testOnlyNotSupportedLeadsToPlainSends(t *testing.T) {
 }
 
 func TestPlainSendsReportWhatIsUncertainAlsoAfterACrash(t *testing.T) {
-	synctest.Test(t, testPlainSendsReportWhatIsUncertainAlsoAfterACrash)
+	fixture.Bubble(t, testPlainSendsReportWhatIsUncertainAlsoAfterACrash)
 }
 
 func testPlainSendsReportWhatIsUncertainAlsoAfterACrash(t *testing.T) {
@@ -350,7 +354,7 @@ func testPlainSendsReportWhatIsUncertainAlsoAfterACrash(t *testing.T) {
 	s.reports("unanswered 0-2", "restart 4-5")
 }
 
-func TestASilentConnectionIsDropped(t *testing.T) { synctest.Test(t, testASilentConnectionIsDropped) }
+func TestASilentConnectionIsDropped(t *testing.T) { fixture.Bubble(t, testASilentConnectionIsDropped) }
 
 func testASilentConnectionIsDropped(t *testing.T) {
 	s, c := pair(t)
@@ -374,7 +378,7 @@ func testASilentConnectionIsDropped(t *testing.T) {
 }
 
 func TestAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends(t *testing.T) {
-	synctest.Test(t, testAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends)
+	fixture.Bubble(t, testAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends)
 }
 
 func testAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends(t *testing.T) {
@@ -393,7 +397,7 @@ func testAnOldApacheBrokerThatIgnoresUnknownCodesGetsPlainSends(t *testing.T) {
 }
 
 func TestAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends(t *testing.T) {
-	synctest.Test(t, testAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends)
+	fixture.Bubble(t, testAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends)
 }
 
 func testAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends(t *testing.T) {
@@ -407,7 +411,7 @@ func testAnApacheBrokerThatForbidsUnknownCodesGetsPlainSends(t *testing.T) {
 	c.has("a")
 }
 
-func TestResolveForgetsTheRoute(t *testing.T) { synctest.Test(t, testResolveForgetsTheRoute) }
+func TestResolveForgetsTheRoute(t *testing.T) { fixture.Bubble(t, testResolveForgetsTheRoute) }
 
 func testResolveForgetsTheRoute(t *testing.T) {
 	s, a := pair(t)
@@ -421,7 +425,7 @@ func testResolveForgetsTheRoute(t *testing.T) {
 }
 
 func TestFingerprintsAreSentAgainToABrokerThatWasDowngraded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, c := pair(t)
 		s.put("a b c")
 		var old atomic.Bool

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
@@ -34,7 +34,7 @@ func TestALossAtABrokerThatLeftTheRouteIsRepaired(t *testing.T) {
 		{"moved and restarted", true, false, 0, 0, "d", nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				network := memnet.New()
 				a, b := newCore(t, network, "a"), newCore(t, network, "b")
 				a.stop()
@@ -79,7 +79,7 @@ func TestALossAtABrokerThatLeftTheRouteIsRepaired(t *testing.T) {
 
 func TestALossUnderAFormerEdgeIDIsRepaired(t *testing.T) {
 	for _, sentSince := range []int{0, 1} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			c := newCore(t, memnet.New(), "a")
 			c.stop()
 			backup := c.reopen(t.TempDir())
@@ -116,7 +116,7 @@ func TestALossUnderAFormerEdgeIDIsRepaired(t *testing.T) {
 }
 
 func TestAFailoverReportsWhatPrecedesAReportedRange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, a := pair(t)
 		a.refuse(protocol.OpenLanding, protocol.RequestCodeNotSupported)
 		s.put("a b c")
@@ -134,7 +134,7 @@ func TestAFailoverReportsWhatPrecedesAReportedRange(t *testing.T) {
 func TestAWipedBrokerOffTheRouteIsALossButAnotherOneAtItsAddressIsNot(t *testing.T) {
 	for name, lostTo := range map[string]int64{"a": 3, "c": 0} {
 		for _, moved := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				network := memnet.New()
 				a, b := newCore(t, network, "a"), newCore(t, network, "b")
 				s := newSite(t, a, t.TempDir())

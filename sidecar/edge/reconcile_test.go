@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -26,7 +26,7 @@ func (s *site) reconciles(rewrites bool, want string) {
 }
 
 func TestReconcileAccountsForEveryMessage(t *testing.T) {
-	synctest.Test(t, testReconcileAccountsForEveryMessage)
+	fixture.Bubble(t, testReconcileAccountsForEveryMessage)
 }
 
 func testReconcileAccountsForEveryMessage(t *testing.T) {
@@ -52,7 +52,7 @@ func testReconcileAccountsForEveryMessage(t *testing.T) {
 }
 
 func TestReconcileTellsEdgesApartAndSpansRuns(t *testing.T) {
-	synctest.Test(t, testReconcileTellsEdgesApartAndSpansRuns)
+	fixture.Bubble(t, testReconcileTellsEdgesApartAndSpansRuns)
 }
 
 func testReconcileTellsEdgesApartAndSpansRuns(t *testing.T) {
@@ -66,7 +66,7 @@ func testReconcileTellsEdgesApartAndSpansRuns(t *testing.T) {
 	s.reconciles(false, "1100 1100 map[equal:1100] []")
 }
 
-func TestReconcileOfDelayedMessages(t *testing.T) { synctest.Test(t, testReconcileOfDelayedMessages) }
+func TestReconcileOfDelayedMessages(t *testing.T) { fixture.Bubble(t, testReconcileOfDelayedMessages) }
 
 // A local copy is not compared, and a message that waited in the sidecar cannot be waiting upstream.
 func testReconcileOfDelayedMessages(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -26,7 +26,7 @@ func (s *site) backUp() (restore func() *site) {
 func TestRollbackRepeatsNoBacklog(t *testing.T) {
 	for _, backlog := range []int{0, 1, 3, 1024, 1100} { // the broker lists runs of 1024
 		t.Run(fmt.Sprint(backlog), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s, c := pair(t)
 				want := strings.Repeat("b ", backlog)
 				s.put(want)
@@ -46,7 +46,7 @@ func TestRollbackRepeatsNoBacklog(t *testing.T) {
 }
 
 func TestBackupOfARestoredStoreRepeatsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, c := pair(t)
 		s.put("a")
 		restore := s.backUp()
@@ -65,7 +65,7 @@ func TestBackupOfARestoredStoreRepeatsNothing(t *testing.T) {
 }
 
 func TestCopiesThatTakeTurnsLoseNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a, c := pair(t)
 		a.put("s t")
 		b := a.backUp()()
@@ -89,7 +89,7 @@ func TestCopiesThatTakeTurnsLoseNothing(t *testing.T) {
 }
 
 func TestBacklogThatCannotBeComparedIsSentAndReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, c := pair(t)
 		s.put("a")
 		restore := s.backUp()

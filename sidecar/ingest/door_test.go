@@ -5,10 +5,10 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -57,7 +57,7 @@ func TestQueueIsChosenByTheStreamsKey(t *testing.T) {
 }
 
 func TestRatesOfClientsAndOfTheDoor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := DoorSettings{Limits: Limits{Door: Rate{Bytes: 2500}, Client: Rate{Messages: 10}}}
 		p, d := open(t, s)
 		time.Sleep(time.Hour) // saves up no more than a second does
@@ -78,7 +78,7 @@ func TestRatesOfClientsAndOfTheDoor(t *testing.T) {
 }
 
 func TestBatchAboveTheRatePassesAndIsPaidFor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		_, d := open(t, DoorSettings{Limits: Limits{Door: Rate{Messages: 10}}})
 		_, first := d.Put(t.Context(), host(1), "t", make([]Message, 100))
 		_, second := d.Put(t.Context(), host(1), "t", make([]Message, 100))
@@ -91,7 +91,7 @@ func TestBatchAboveTheRatePassesAndIsPaidFor(t *testing.T) {
 }
 
 func TestTableOfClientsIsBoundedAndForgetsNoDebt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		_, d := open(t, DoorSettings{Limits: Limits{Client: Rate{Messages: 1}}})
 		if _, err := d.Put(t.Context(), host(0), "t", make([]Message, 100)); err != nil {
 			t.Fatal(err)

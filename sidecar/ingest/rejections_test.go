@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -38,7 +37,7 @@ func TestStreaks(t *testing.T) {
 		"a crowd":                {"scan 1m scan 1m scan =32", maxStreaks / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				var log fixture.Log
 				p, err := New(Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 				fixture.Must(t, err)

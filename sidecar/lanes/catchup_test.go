@@ -163,7 +163,7 @@ func TestMessagesWithoutASubscriberStayAProblem(t *testing.T) {
 		s.server.Configure(func(c *mqtttest.Config) { c.Judge = nil })
 		s.put("t", "k", 10)
 		s.drained()
-		for _, part := range []string{"no subscriber for 300 ", `topic "t"`, "replay core --since 2000-01-01T00:00:00Z --topic t'"} {
+		for _, part := range []string{"no subscriber for 300 ", `topic "t"`, "replay core --since 2056-01-01T00:00:00Z --topic t'"} {
 			if got := s.Problems(); len(got) != 1 || !strings.Contains(fmt.Sprint(got), part) {
 				t.Errorf("got %v, want one problem with %q", got, part)
 			}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -59,7 +60,7 @@ type site struct {
 
 // simulate gives f a site that is not started yet, with one rule for all topics to "core".
 func simulate(t *testing.T, f func(t *testing.T, s *site)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := &site{t: t, dir: t.TempDir(), fs: hasty{segment.OS()}, segment: 256 << 10, policies: map[string]streams.Policy{}, stop: func() {},
 			settings: Settings{[]Rule{{Topics: []string{"*"}, Upstream: "core"}}, map[string]Upstream{}}}
 		s.core = s.add("core")

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -40,7 +39,7 @@ func (q *serverQuota) judge(b upstream.Batch) (int, int, error) {
 //test:long
 func TestPaceFollowsAQuota(t *testing.T) {
 	const seconds, backlog = 120, 16_000
-	for name, c := range fixture.SampleByName(map[string]struct {
+	for name, c := range map[string]struct {
 		quota          serverQuota
 		least, refused int
 	}{
@@ -50,7 +49,7 @@ func TestPaceFollowsAQuota(t *testing.T) {
 		"large bursts":  {serverQuota{rate: 100, burst: 1000}, 12_000, 1000},
 		"whole batches": {serverQuota{rate: 100, burst: 100, whole: true}, 8000, 2500},
 		"requests":      {serverQuota{rate: 1, burst: 1, whole: true, requests: true}, 7000, 2500},
-	}, 2) {
+	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *site) {
 				spare := s.add("spare")

@@ -4,8 +4,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // TestLanesRestOnlyWhileProducersArePressed covers all cases: a lane holds
@@ -24,7 +25,7 @@ func TestLanesRestOnlyWhileProducersArePressed(t *testing.T) {
 		{"producer, busy host", busyRate, pressedShare, 190 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				accepted := int64(0)
 				p := &pacer{accepted: func() int64 { return accepted }, pressure: func() float64 { return c.pressure }}
 				p.look()
@@ -41,7 +42,7 @@ func TestLanesRestOnlyWhileProducersArePressed(t *testing.T) {
 // TestRestIsBounded: a batch that took long because the link is slow must not
 // stop the lane for minutes.
 func TestRestIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := &pacer{pressed: true, looked: time.Now()}
 		if got := p.restAfter(time.Hour); got != maxRest {
 			t.Errorf("rested %v, want %v", got, maxRest)
@@ -72,7 +73,7 @@ func TestRunWaitIsReadable(t *testing.T) {
 // TestStallMeterReadsTheKernelsFigures follows a file of the kernel's shape, and
 // one that is not.
 func TestStallMeterReadsTheKernelsFigures(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "cpu")
 		write := func(text string) {
 			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
@@ -112,7 +111,7 @@ func (r *refuser) serve(s *site, style refusalStyle) (upstream.Pipeliner, error)
 }
 
 func withEachRefuser(t *testing.T, test func(*testing.T, *site, *refuser, refusalStyle)) {
-	for _, style := range fixture.Sample(refusalStyles, 3) {
+	for _, style := range refusalStyles {
 		t.Run(fmt.Sprint(style.protocol, "/", style.code), func(t *testing.T) { withRefuser(t, style, test) })
 	}
 }

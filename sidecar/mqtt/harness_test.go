@@ -13,6 +13,7 @@ import (
 	packets3 "github.com/eclipse/paho.mqtt.golang/packets"
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
@@ -45,7 +46,7 @@ func newSite(t *testing.T) *site {
 // bubble runs a test over pipes and in virtual time, where it can be known that nothing more comes.
 // The door starts with the first connection.
 func bubble(t *testing.T, test func(*testing.T, *site)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newSite(t)) })
+	fixture.Bubble(t, func(t *testing.T) { test(t, newSite(t)) })
 }
 
 func must(t testing.TB, err error) {

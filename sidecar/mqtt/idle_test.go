@@ -11,6 +11,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
 )
 
@@ -33,7 +34,7 @@ func TestIdleConnectionKeepsNoBufferAndAnAbsentClientNoGoroutine(t *testing.T) {
 }
 
 func TestMoreTasksThanWorkersTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p, lateRan := newPool(), make(chan struct{})
 		for range maxWorkers {
 			p.submit(func() bool {

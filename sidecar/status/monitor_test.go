@@ -8,9 +8,9 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/spool"
@@ -58,7 +58,7 @@ func TestProbesFollowProgressAndNeverKillForBeingOffline(t *testing.T) {
 		"failed flush":  {parts{stats: spool.Stats{Refusing: spool.ErrBroken}}, Stuck, false, false, false},
 		"wedged lane":   {parts{wedged: errors.New("wedged")}, Stuck, false, false, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := c.monitor()
 			passes := func(h http.HandlerFunc, target string) bool {
 				w := httptest.NewRecorder()
@@ -78,7 +78,7 @@ func TestProbesFollowProgressAndNeverKillForBeingOffline(t *testing.T) {
 }
 
 func TestProbesAnswerWhileTheFileSystemHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := &parts{hang: make(chan struct{})}
 		m := p.monitor()
 		if m.Ready() == nil || m.Progressing() != nil {
@@ -94,7 +94,7 @@ func TestProbesAnswerWhileTheFileSystemHangs(t *testing.T) {
 }
 
 func TestDispatcherIsStuckOnlyWhenItDoesNotEvenTry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := &parts{stats: spool.Stats{DispatchBehind: 100}}
 		m := p.monitor()
 		for _, figure := range []*int64{&p.stats.MaxOffset, &p.stats.DispatchedOffset, &p.stats.DispatchErrors} {
@@ -134,7 +134,7 @@ func TestDrainTimeCountsWhatKeepsComing(t *testing.T) {
 }
 
 func TestOneBurstIsNoInflow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		sp, err := spool.Open(spool.Options{Dir: t.TempDir(), SegmentBytes: 64 << 10, MaxMessageBytes: 1 << 10, PackQueues: true})
 		if err != nil {
 			t.Fatal(err)

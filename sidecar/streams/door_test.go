@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -62,7 +62,7 @@ func (p *producer) call(code protocol.RequestCode, h protocol.Header) {
 	p.begin(protocol.NewRequest(code, h, nil))(protocol.Success, "")
 }
 
-func TestAnswerSaysTheLevelReached(t *testing.T) { synctest.Test(t, testAnswerSaysTheLevelReached) }
+func TestAnswerSaysTheLevelReached(t *testing.T) { fixture.Bubble(t, testAnswerSaysTheLevelReached) }
 
 func testAnswerSaysTheLevelReached(t *testing.T) {
 	const noWait = "WAIT\x01false\x02"
@@ -87,7 +87,7 @@ func testAnswerSaysTheLevelReached(t *testing.T) {
 }
 
 func TestWaitForAnUpstreamHoldsUpNeitherConnectionNorStop(t *testing.T) {
-	synctest.Test(t, testWaitForAnUpstreamHoldsUpNeitherConnectionNorStop)
+	fixture.Bubble(t, testWaitForAnUpstreamHoldsUpNeitherConnectionNorStop)
 }
 
 func testWaitForAnUpstreamHoldsUpNeitherConnectionNorStop(t *testing.T) {
@@ -146,7 +146,9 @@ func TestBurstIsJudgedSendBySendAndWaitsOnce(t *testing.T) {
 	})
 }
 
-func TestCommitCountsAndIsNotRefused(t *testing.T) { synctest.Test(t, testCommitCountsAndIsNotRefused) }
+func TestCommitCountsAndIsNotRefused(t *testing.T) {
+	fixture.Bubble(t, testCommitCountsAndIsNotRefused)
+}
 
 func testCommitCountsAndIsNotRefused(t *testing.T) {
 	p := connect(t, with(Policy{MaxMessages: 1}))
@@ -163,7 +165,7 @@ func testCommitCountsAndIsNotRefused(t *testing.T) {
 }
 
 func TestMessagesAreHeldUntilTheGroupHasConsumedThem(t *testing.T) {
-	synctest.Test(t, testMessagesAreHeldUntilTheGroupHasConsumedThem)
+	fixture.Bubble(t, testMessagesAreHeldUntilTheGroupHasConsumedThem)
 }
 
 func testMessagesAreHeldUntilTheGroupHasConsumedThem(t *testing.T) {

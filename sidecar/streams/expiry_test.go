@@ -7,10 +7,10 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -19,8 +19,7 @@ import (
 const weekend = 72 * time.Hour
 
 func onHost(t *testing.T, u setup, test func(*testing.T, *site, *hostclock.Host)) {
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(2 * weekend) // a clock before the bubble's start counts as not set
+	fixture.Bubble(t, func(t *testing.T) {
 		host := new(hostclock.Host)
 		u.store.Clock = host.Boot()
 		test(t, start(t, u), host)

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
@@ -108,7 +109,7 @@ func (s *site) restart() *site {
 
 // bubble runs a test of one site in virtual time.
 func bubble(t *testing.T, u setup, test func(*testing.T, *site)) {
-	synctest.Test(t, func(t *testing.T) { test(t, start(t, u)) })
+	fixture.Bubble(t, func(t *testing.T) { test(t, start(t, u)) })
 }
 
 // pass lets virtual time go by.

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -174,7 +174,7 @@ func TestMessageAgesWhenTheLogHasMovedOn(t *testing.T) {
 }
 
 func TestTimelineOfAYearIsSmallAndNeverEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const hours = 365 * 24
 		l, _ := clock.NewTimeline(clock.New(clock.Options{}), clock.TimelineState{}, 0)
 		for i := range int64(hours) {

@@ -7,13 +7,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )
 
 func TestBufferingIsReportedOnlyWhileLinesWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var reports []bool
 		network, full := memnet.New(), protocol.Errorf(protocol.ServiceNotAvailable, "full")

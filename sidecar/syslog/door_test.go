@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"go.uber.org/goleak"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -132,7 +132,7 @@ func TestDatagramsThatTheKernelDropsAreCounted(t *testing.T) {
 }
 
 func TestStreamWaitsForAFullSpoolAndGoesOnByItself(t *testing.T) {
-	synctest.Test(t, testStreamWaitsForAFullSpoolAndGoesOnByItself)
+	fixture.Bubble(t, testStreamWaitsForAFullSpoolAndGoesOnByItself)
 }
 
 func testStreamWaitsForAFullSpoolAndGoesOnByItself(t *testing.T) {
@@ -148,7 +148,7 @@ func testStreamWaitsForAFullSpoolAndGoesOnByItself(t *testing.T) {
 	ingesttest.Await(t, "a second connection to be turned away", func() bool { return d.Figures().TurnedAway == 1 })
 }
 
-func TestOneRefusedLineCostsNoOther(t *testing.T) { synctest.Test(t, testOneRefusedLineCostsNoOther) }
+func TestOneRefusedLineCostsNoOther(t *testing.T) { fixture.Bubble(t, testOneRefusedLineCostsNoOther) }
 
 func testOneRefusedLineCostsNoOther(t *testing.T) {
 	network := memnet.New()
@@ -166,7 +166,7 @@ func testOneRefusedLineCostsNoOther(t *testing.T) {
 	}
 }
 
-func TestStopStoresTheBuffer(t *testing.T) { synctest.Test(t, testStopStoresTheBuffer) }
+func TestStopStoresTheBuffer(t *testing.T) { fixture.Bubble(t, testStopStoresTheBuffer) }
 
 func testStopStoresTheBuffer(t *testing.T) {
 	network := memnet.New()

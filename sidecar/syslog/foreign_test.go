@@ -112,7 +112,7 @@ func TestForeignStreamsAreClosedCountedAndLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, config := range []*tls.Config{nil, {Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			var log strings.Builder
 			d, e, dial := dialIn(t, Options{TLS: config, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 			_ = dial("").Close() // a health check
@@ -142,7 +142,7 @@ func TestForeignDatagramsAreDropped(t *testing.T) {
 }
 
 func TestBinaryDataInsideAStreamCostsNoOrdinaryLine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, e, dial := dialIn(t, Options{})
 		compressed, noise := "z"+deflated(9, compressible), make([]byte, 4096)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
@@ -155,7 +155,7 @@ func TestBinaryDataInsideAStreamCostsNoOrdinaryLine(t *testing.T) {
 }
 
 func TestConnectionsBeyondTheLimitWaitDuringBackPressure(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, e, dial := dialIn(t, Options{BufferMessages: 2, MaxConnections: 2})
 		e.Fail(protocol.Errorf(protocol.ServiceNotAvailable, "full"))
 		for _, line := range numbered(20) {

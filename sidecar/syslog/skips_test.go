@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -48,7 +49,7 @@ func openWithGaps(t *testing.T, o Options) (*Door, *ingesttest.Engine, *gapCount
 }
 
 func TestLostLinesOfAStreamGetGapRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		d, e, gaps := openWithGaps(t, Options{Sockets: sockets.SetOn(network), Streams: anyPort, MaxMessage: 10, MaxConnections: 3})
 		stop := run(t, d)
@@ -89,7 +90,7 @@ func TestEveryDatagramIsStoredOrInAGapRecord(t *testing.T) {
 }
 
 func TestStalledLongLinesAreBoundedAndYield(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const stalled = 200 // more than the memory for long lines holds
 		network, long := memnet.New(), strings.Repeat("x", 3*shortLine)
 		d, e, gaps := openWithGaps(t, Options{Sockets: sockets.SetOn(network), Streams: anyPort})

@@ -5,10 +5,10 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -30,7 +30,7 @@ func (e *unconfirmedEngine) PutMarked(ctx context.Context, topic string, from ne
 }
 
 func TestARetryAfterAnUnknownOutcomeRepeatsNoLine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		sp, err := spool.Open(spool.Options{Dir: dir, SegmentBytes: 1 << 20})
 		if err != nil {

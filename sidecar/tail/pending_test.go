@@ -10,6 +10,7 @@ import (
 
 	"github.com/fsnotify/fsnotify"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
 )
 
@@ -116,7 +117,7 @@ func (h *host) runWithEvents() (write func(line string), stop func()) {
 }
 
 func TestLinesOfABusyLogShareAStore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		h := newHost(t, "*.log")
 		write, stop := h.runWithEvents()
 		defer stop()
@@ -135,7 +136,7 @@ func TestLinesOfABusyLogShareAStore(t *testing.T) {
 }
 
 func TestABusyLogIsReadBetweenStores(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		h := newHost(t, "*.log")
 		write, stop := h.runWithEvents()
 		write("a")

@@ -8,12 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memfs"
 )
 
 var (
-	seeds     = flag.Uint64("seeds", fixture.Seeds[uint64](30, 6), "number of random histories in the model tests")
+	seeds     = flag.Uint64("seeds", 30, "number of random histories in the model tests")
 	firstSeed = flag.Uint64("first-seed", 0, "seed of the first of those histories")
 )
 

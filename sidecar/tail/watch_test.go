@@ -8,11 +8,11 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
 )
 
@@ -27,7 +27,7 @@ func TestFilesArePolledWhenInotifyIsExhausted(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.limit, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				var log strings.Builder
 				h := newHost(t, "*.log")
 				h.o.Poll, h.o.Logger = 10*time.Second, slog.New(slog.NewTextHandler(&log, nil))
@@ -61,7 +61,7 @@ func TestNewDirectoriesAreNoticedWithoutPolling(t *testing.T) {
 		"not/there/yet/*.log":  "not/there/yet/app.log",
 		"pods/*/[a-z]*/*0.log": "pods/old/new/0.log",
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			var watched sync.Map
 			h, events := newHost(t, pattern), make(chan fsnotify.Event)
 			h.o.Poll = time.Hour

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -39,7 +40,7 @@ func TestBodiesOfAllSizesAreReadWhole(t *testing.T) {
 
 func TestLargeBodiesWaitForMemory(t *testing.T) {
 	for _, share := range []membudget.Share{membudget.Input, membudget.Staging} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			d := newDoor(t, ingest.Options{Engine: engine{put: stores}}, Options{})
 			others, large := d.o.Budget.Lease(share), strings.Repeat("x", 2<<20)
 			others.TryGrow(13 << 20)
@@ -59,7 +60,7 @@ func TestLargeBodiesWaitForMemory(t *testing.T) {
 }
 
 func TestStalledUploadYieldsItsMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		l, err := network.Listen("127.0.0.1:0")
 		if err != nil {
@@ -125,7 +126,7 @@ func upload(t *testing.T, budget *membudget.Budget, lengths chan<- int) *io.Pipe
 }
 
 func TestSlowUploadOfUnknownLengthDelaysNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, lengths := newDoor(t, ingest.Options{Engine: engine{put: stores}}, Options{}), make(chan int)
 		out := upload(t, d.o.Budget, lengths)
 		for range 10 {
@@ -145,7 +146,7 @@ func TestSlowUploadOfUnknownLengthDelaysNobody(t *testing.T) {
 
 // Together the uploads use up the share when each has read only a part.
 func TestGrowingUploadsAllComplete(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const uploads, pieces, bound = 12, 10, (14 + 18) << 20 // the share and one largest body
 		budget, lengths, piece := membudget.New(membudget.Default), make(chan int), make([]byte, 1<<20)
 		for range uploads {

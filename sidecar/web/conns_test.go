@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -60,7 +61,7 @@ func nextStatus(conn net.Conn) int {
 }
 
 func TestSilentConnectionsTakeNoSlot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		_, send := serveInMemory(t, 1, stores)
 		silent, began := send(""), time.Now()
 		if status := nextStatus(send(wholeRequest)); status != http.StatusOK || time.Since(began) != 0 {
@@ -74,7 +75,7 @@ func TestSilentConnectionsTakeNoSlot(t *testing.T) {
 
 func TestStalledConnectionYieldsItsSlot(t *testing.T) {
 	for name, sent := range map[string]string{"idle": wholeRequest, "in headers": requestHead, "in the body": requestHead + "\r\n"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			_, send := serveInMemory(t, 1, stores)
 			stalled, began := send(sent), time.Now()
 			status := nextStatus(send(wholeRequest))
@@ -86,7 +87,7 @@ func TestStalledConnectionYieldsItsSlot(t *testing.T) {
 }
 
 func TestCompleteRequestsKeepTheirSlots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		_, send := serveInMemory(t, 2, func(ctx context.Context) (ingest.Stored, error) { time.Sleep(3 * time.Second); return stores(ctx) })
 		began := time.Now()
 		for i, conn := range []net.Conn{send(wholeRequest), send(wholeRequest), send(wholeRequest)} {
@@ -98,7 +99,7 @@ func TestCompleteRequestsKeepTheirSlots(t *testing.T) {
 }
 
 func TestLargeHeadersShareALimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, send := serveInMemory(t, httpguard.MaxConnections, stores)
 		large := requestHead + "Cookie: " + strings.Repeat("x", 60<<10)
 		for range 100 {
@@ -126,7 +127,7 @@ func TestLargeHeadersShareALimit(t *testing.T) {
 }
 
 func TestLateBodyGetsARetryableStatus(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		_, send := serveInMemory(t, httpguard.MaxConnections, stores)
 		if status := nextStatus(send(requestHead + "\r\n")); status != http.StatusTooManyRequests {
 			t.Errorf("status %d", status)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -76,7 +77,7 @@ func TestAnswerSaysTheLevelOrWhenToSendAgain(t *testing.T) {
 }
 
 func TestRetryAfterIsWhatTheRateDemands(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		limits := ingest.Settings{Name: {Limits: ingest.Limits{Door: ingest.Rate{Bytes: 2}}}}
 		d := newDoor(t, ingest.Options{Engine: engine{put: stores}, Settings: limits}, Options{})
 		post(d, "123456789")
@@ -149,7 +150,7 @@ func TestStopAnswersWhoHasBeenLetIn(t *testing.T) {
 		"kept alive":           {request, request, 100 * time.Millisecond, stores},
 		"waits for its stream": {request, "", 0, waits},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			l := &pipes{conns: make(chan net.Conn)}
 			d := newDoor(t, ingest.Options{Engine: engine{put: tt.put}}, Options{Listeners: []net.Listener{l}, Farewell: time.Second / 4})
 			ctx, stop := context.WithCancel(t.Context())
@@ -184,7 +185,7 @@ func TestHandoverWaitsOnlyForTheRequestsOfAMaster(t *testing.T) {
 		"request in flight":  {request, nil, time.Second},
 		"standby, half sent": {request[:len(request)-1], func() error { return io.EOF }, handoverGrace},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			l := &pipes{conns: make(chan net.Conn)}
 			d := newDoor(t, ingest.Options{Engine: engine{put: slow}}, Options{Listeners: []net.Listener{l}, Handover: true, Unavailable: tt.unavailable})
 			ctx, stop := context.WithCancel(t.Context())

@@ -8,7 +8,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/net/httpguard"
@@ -73,7 +72,7 @@ func TestClientThatWritesBeforeItReadsSeesEarlyErrors(t *testing.T) {
 		503: {head: postLine, o: Options{Unavailable: func() error { return io.EOF }}},
 	} {
 		for _, tt.o.TLS = range []*tls.Config{nil, {Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				dial := serveWith(t, ingest.Options{Settings: tt.settings}, tt.o)
 				for _, framing := range framings {
 					conn := dial()
@@ -96,7 +95,7 @@ func TestRestOfARejectedBodyIsBounded(t *testing.T) {
 		"slow":    {1, time.Second, patience + 2*time.Second},
 		"stalled": {1, 2 * httpguard.LingerSilence, 2 * httpguard.LingerSilence},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			conn, began, piece := serveWith(t, ingest.Options{}, Options{})(), time.Now(), make([]byte, tt.piece)
 			sent, err := io.WriteString(conn, postLine+"Content-Length: 1000000000000\r\n\r\n")
 			for ; err == nil; sent += len(piece) {
@@ -123,7 +122,7 @@ func TestBodyWithoutALengthIsNotTakenForEmpty(t *testing.T) {
 		postLine + "Content-Type: text/plain\r\n\r\nx":                                    411,
 		postLine + "X-Sluice-Split: lines\r\n\r\nx":                                       411,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			puts := 0
 			conn := serveWith(t, ingest.Options{Engine: engine{put: func(ctx context.Context) (ingest.Stored, error) { puts++; return stores(ctx) }}}, Options{})()
 			_, err := io.WriteString(conn, request)
@@ -135,7 +134,7 @@ func TestBodyWithoutALengthIsNotTakenForEmpty(t *testing.T) {
 }
 
 func TestOtherProtocolsAreCountedAndClosedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, send := serveInMemory(t, httpguard.MaxConnections, stores)
 		send("<14>Mar  3 08:15:02 plc7 pump: running\n")
 		if f := d.figures(); f.TurnedAway != 1 || f.Sources != 0 {

@@ -4,15 +4,15 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 func TestDecompressedEventWaitsForItsMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, _ := recordingDoor(t, Options{})
 		others, want := d.o.Budget.Lease(membudget.Output), strings.Repeat("x", 1<<20)
 		others.TryGrow(9 << 20)

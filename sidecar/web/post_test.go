@@ -15,10 +15,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -223,7 +223,7 @@ func numberedLines(n int) (lines []string) {
 }
 
 func TestManyRecordsAreStoredInPartsDespiteARateLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		e, lines := &ingesttest.Engine{}, numberedLines(2*maxPartRecords+1)
 		limits := ingest.Settings{Name: {Limits: ingest.Limits{Door: ingest.Rate{Messages: 1000}}}}
 		d, s := newDoor(t, ingest.Options{Engine: e, Settings: limits}, Options{}), sample{"split=lines", "", strings.Join(lines, "\n")}

@@ -6,13 +6,13 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -77,7 +77,7 @@ func TestOversizedRequestIsReportedAtOnce(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	for key, o := range map[string]Options{"max_message": {MaxMessage: 20_000}, "max_body": {MaxBody: 20_000}} {
 		for _, headers := range []string{"", chunked} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				d, e := relayDoor(t, ingest.DoorSettings{}, o)
 				w := ship(d, "POST /_bulk", headers, string(noise))
 				ship(d, "POST /_bulk", headers, "small")
@@ -96,7 +96,7 @@ func TestOversizedRequestIsReportedAtOnce(t *testing.T) {
 }
 
 func TestLimitDelaysAShipperOrGives503(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, e := relayDoor(t, ingest.DoorSettings{Limits: ingest.Limits{Door: ingest.Rate{Bytes: 1}}}, Options{})
 		expect := func(headers string, size, status int, retryAfter string, delay time.Duration) {
 			t.Helper()

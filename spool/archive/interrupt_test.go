@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -42,7 +42,7 @@ func interrupted(t *testing.T, path string, hook func(ffs *faultfs.FS, n int64) 
 }
 
 func TestImportInterruptedSample(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { importInterrupted(t, 7) })
+	fixture.Bubble(t, func(t *testing.T) { importInterrupted(t, 7) })
 }
 
 // importInterrupted lets the power go before every stride-th change that an
@@ -85,7 +85,7 @@ func importInterrupted(t *testing.T, stride int64) {
 }
 
 func TestImportGoesOnAfterFailureSample(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { importAfterFailure(t, 7) })
+	fixture.Bubble(t, func(t *testing.T) { importAfterFailure(t, 7) })
 }
 
 // importAfterFailure makes every stride-th call fail once, as a disk that
@@ -126,7 +126,7 @@ func importAfterFailure(t *testing.T, stride int64) {
 
 // TestImportAfterTheStoreRan: between the interruption and the next try other
 // messages were stored.
-func TestImportAfterTheStoreRan(t *testing.T) { synctest.Test(t, testImportAfterTheStoreRan) }
+func TestImportAfterTheStoreRan(t *testing.T) { fixture.Bubble(t, testImportAfterTheStoreRan) }
 
 func testImportAfterTheStoreRan(t *testing.T) {
 	const n = 40

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
@@ -21,7 +22,7 @@ type history struct {
 
 func populate(t *testing.T) history {
 	var h history
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, began := &site{t: t, root: t.TempDir(), network: memnet.New()}, time.Now()
 		for round := range rounds {
 			h.earlier = h.stopped
@@ -42,7 +43,7 @@ func populate(t *testing.T) history {
 
 // restart runs a site on an image, and returns what users see, and the problems in its status.
 func (h *history) restart(t *testing.T, im image) (seen map[string]string, problems []string) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := &site{t: t, root: t.TempDir(), network: memnet.New()}
 		im.write(t, s.root)
 		time.Sleep(h.elapsed)
@@ -53,7 +54,7 @@ func (h *history) restart(t *testing.T, im image) (seen map[string]string, probl
 	return seen, problems
 }
 
-// sampled reports whether a trial runs. `make sweeps-full` runs all.
+// sampled reports whether a trial runs. With SPOOL_SWEEP set, all do.
 func sampled(trial string) bool {
 	return os.Getenv("SPOOL_SWEEP") != "" || crc32.ChecksumIEEE([]byte(trial))%stride == 0
 }

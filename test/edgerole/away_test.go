@@ -3,7 +3,6 @@ package edgerole
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -12,7 +11,7 @@ import (
 )
 
 func TestARestartedEdgeWaitsVisiblyForTheBrokerOfItsKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		create := func() *protocol.Command {
 			return protocol.NewRequest(protocol.UpdateAndCreateTopic, &protocol.CreateTopicRequest{

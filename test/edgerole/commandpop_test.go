@@ -2,7 +2,6 @@ package edgerole
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/pop"
@@ -43,7 +42,7 @@ func TestAPoppedCommandIsConsumedOnlyByItsAcknowledgement(t *testing.T) {
 		again   byte // where an unacknowledged command returns
 	}{"unordered": {false, protocol.PopRetryV1}, "ordered": {true, protocol.PopNormal}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := startCommanded(t)
 				s.command("a", "open", "")
 				s.wantStates("stored")

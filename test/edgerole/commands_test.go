@@ -8,7 +8,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -69,7 +68,7 @@ func (p *peer) commit(group, topic string, offset int64) {
 }
 
 func TestStatesOfCommandsOutlastBothEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		s.command("a", "open", "")
 		s.command("b", "for another", "")
@@ -105,7 +104,7 @@ func TestStatesOfCommandsOutlastBothEnds(t *testing.T) {
 }
 
 func TestACommandWaitsForItsFirstConsumerThroughAFlood(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		req := send(protocol.SendMessageV2, "commands", "open", message.PropertyTags, "a")
 		set(req, "e", "7") // the queue id, of which the single queue accepts any
@@ -122,7 +121,7 @@ func TestACommandWaitsForItsFirstConsumerThroughAFlood(t *testing.T) {
 }
 
 func TestAReturnedCommandIsNotConsumed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		for offset, level := range []int32{1, -1} { // a retry, and a dead letter
 			s.command("a", "open", "")
@@ -150,7 +149,7 @@ func TestAReturnedCommandIsNotConsumed(t *testing.T) {
 }
 
 func TestSubscribersAndEventReadersConsumeCommands(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		lan := s.newHost()
 		connectValve := func() device {
@@ -188,7 +187,7 @@ func TestSubscribersAndEventReadersConsumeCommands(t *testing.T) {
 
 //test:long
 func TestARestoredEdgeUndoesNoConsumption(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, backup := startCommanded(t), t.TempDir()
 		s.command("a", "open", "30s")
 		s.wantStates("stored")
@@ -210,7 +209,7 @@ func TestARestoredEdgeUndoesNoConsumption(t *testing.T) {
 
 //test:long
 func TestAReusedOffsetInheritsNoState(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, backup := startCommanded(t), t.TempDir()
 		s.Stop()
 		fixture.Must(t, os.CopyFS(backup, os.DirFS(s.dir)))
@@ -230,7 +229,7 @@ func TestAReusedOffsetInheritsNoState(t *testing.T) {
 }
 
 func TestAnEdgeWithoutReportsConfirmsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		a := c.edge(identity("a"))
 		c.command("a", "open", "")
@@ -242,7 +241,7 @@ func TestAnEdgeWithoutReportsConfirmsNothing(t *testing.T) {
 }
 
 func TestCommandsThatNoEdgeTakesAreANotice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		s.enroll(identity("unstarted"))
 		s.startShop(identity("deaf"), t.TempDir())

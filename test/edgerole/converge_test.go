@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -83,7 +82,7 @@ func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := &managedShop{core: startCluster(t)}
 				s.core.admin.must(send(protocol.SendMessageV2, "orders-shop", "x"))
 				s.shop = s.core.joinShop(&enroll.Identity{Edge: "shop", Send: []string{"*"}, Receive: []string{"orders-*"}}, managed, webUpstream)
@@ -112,7 +111,7 @@ func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
 }
 
 func TestLateEdgeTriesAgainWhenAnUpstreamIsBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const reachable = "sidecar.upstreams.web={kind: rocketmq, namesrv: ['10.0.0.1:1']}"
 		s := startManaged(t, reachable)
 		v := s.begin(fleet.Rollout{Text: fmt.Sprintf(toWeb, "")})
@@ -132,7 +131,7 @@ func TestLateEdgeTriesAgainWhenAnUpstreamIsBack(t *testing.T) {
 }
 
 func TestCorrectedServerGetsEachMessageOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, webUpstream)
 		web := s.core.startWeb()
 		for _, body := range []string{"old", "new", "new", "new", "new"} {
@@ -153,7 +152,7 @@ func TestCorrectedServerGetsEachMessageOnce(t *testing.T) {
 }
 
 func TestOldFaultsDoNotCountAgainstAnOverlay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, webUpstream, "sidecar.lanes=[{topics: ['*'], upstream: core}, {topics: [t], upstream: web}]", "reload.window=5s")
 		s.core.startWeb()
 		s.send("denied", "waits")
@@ -171,7 +170,7 @@ func TestOldFaultsDoNotCountAgainstAnOverlay(t *testing.T) {
 }
 
 func TestRoutesWithoutMessagesNeedAllowDrop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, webUpstream, "sidecar.lanes=[{topics: [t], upstream: core}, {topics: [alarm, 'fire-*'], upstream: web}]", "reload.window=1s")
 		s.core.startWeb()
 		for _, c := range [][2]string{
@@ -187,7 +186,7 @@ func TestRoutesWithoutMessagesNeedAllowDrop(t *testing.T) {
 
 func TestRestoredCoreLeavesARollBackAlone(t *testing.T) {
 	for _, hadIt := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s, backup := startManaged(t, "reload.window=1s"), filepath.Join(t.TempDir(), "backup")
 			if !hadIt {
 				s.Stop()

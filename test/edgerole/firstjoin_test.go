@@ -3,7 +3,6 @@ package edgerole
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -12,7 +11,7 @@ import (
 )
 
 func TestAnEdgeRunsOnlyTheCommandsSinceItsIDFirstJoined(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		c.command("all", "old", "")
 		c.join(identity("a"))
@@ -36,7 +35,7 @@ func TestAnEdgeRunsOnlyTheCommandsSinceItsIDFirstJoined(t *testing.T) {
 
 func TestWaitingCommandsAreListedWhateverTheClockOfTheJoin(t *testing.T) {
 	for _, off := range []time.Duration{-time.Hour, time.Hour} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			c, id := startCore(t), identity("a")
 			c.command("all", "old", "")
 			id.Joined = time.Now().Add(off).UnixMilli()

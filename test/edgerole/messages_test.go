@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 func TestMessagesNameOnlyAProvedOrigin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		a, app := c.edge(identity("a")), c.user("app", "*")
 		c.enroll(identity("b"))
@@ -50,7 +51,7 @@ func TestMessagesNameOnlyAProvedOrigin(t *testing.T) {
 }
 
 func TestAMessageReachesNothingBesideItsTopic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		id := identity("a")
 		id.Send = []string{"orders", "%LMQ%a"}
@@ -81,7 +82,7 @@ func TestAMessageReachesNothingBesideItsTopic(t *testing.T) {
 }
 
 func TestAUserCannotActAsAnEnrolledEdge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		app := c.user("app", "*", "Group:sluice-b-*", "Group:sluice-b-2-*")
 		c.admin.must(send(protocol.SendMessageV2, "commands", "open"))
@@ -109,7 +110,7 @@ func heartbeat(clientID string) *protocol.Command {
 }
 
 func TestRepliesGoToTheEdgeThatAsked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		a, b, app := c.edge(identity("a")), c.edge(identity("b")), c.user("app", "*")
 		b.must(heartbeat("till"))
@@ -141,7 +142,7 @@ func TestRepliesGoToTheEdgeThatAsked(t *testing.T) {
 }
 
 func TestAnEdgeNeverGetsACommandForAnother(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		a := c.edge(identity("a"))
 		c.enroll(identity("b"))
@@ -168,7 +169,7 @@ func TestAnEdgeNeverGetsACommandForAnother(t *testing.T) {
 }
 
 func TestTopicsThatAnOlderReleaseReservedStayReserved(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		a := c.edge(identity("a"))
 		a.must(send(protocol.SendMessageV2, "prices-eu", "before"))

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -15,7 +14,7 @@ import (
 )
 
 func TestCommandsKeepTheirOrderWhateverTheirKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c, sent := startCore(t), strings.Fields("1 2 3 4 5 6")
 		for i, body := range sent {
 			c.admin.must(send(protocol.SendMessageV2, "commands", body, message.PropertyShardingKey, []string{"", "a", "all"}[i%3]))
@@ -35,7 +34,7 @@ func TestCommandsKeepTheirOrderWhateverTheirKeys(t *testing.T) {
 }
 
 func TestCommandsThatAreSpreadOverQueuesCauseWarnings(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c, log := startCore(t), new(fixture.Log)
 		c.enroll(identity("a"))
 		office, err := client.Connect(t.Context(), client.Options{

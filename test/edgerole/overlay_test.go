@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -71,7 +70,7 @@ func (s *managedShop) wantRate(want string) {
 }
 
 func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t)
 		s.core.admin.must(send(protocol.SendMessageV2, "payroll", "x"))
 		random := make([]byte, 50<<10)
@@ -111,7 +110,7 @@ func TestOverlayThatBreaksARouteUnderTrafficIsRolledBack(t *testing.T) {
 		"[{topics: [t], upstream: core, body: '{body}{body}'}]":             "which are dead letters now",
 		"[{topics: [t], upstream: down}, {topics: ['u*'], upstream: core}]": "upstream down for topic t does not work",
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s := startManaged(t, "sidecar.upstreams.down={kind: rocketmq, namesrv: ['10.0.0.1:1']}")
 			s.send("t", "before")
 			time.Sleep(time.Second)
@@ -132,7 +131,7 @@ func TestOverlayThatBreaksARouteUnderTrafficIsRolledBack(t *testing.T) {
 }
 
 func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t)
 		for range 5 {
 			s.send("denied", "waits")
@@ -163,7 +162,7 @@ func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
 }
 
 func TestFilterOnARelayedTopicMustBeAllowed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, "sidecar.upstreams.out={kind: http, url: 'http://10.0.0.1:1'}", "sidecar.downlinks.d={upstream: core, from: commands}",
 			"sidecar.lanes=[{topics: [t, commands], upstream: core}, {topics: [commands], upstream: out}]")
 		s.core.admin.must(send(protocol.SendMessageV2, "commands", "waits"))
@@ -175,7 +174,7 @@ func TestFilterOnARelayedTopicMustBeAllowed(t *testing.T) {
 }
 
 func TestOverlayThatTurnsProducersAwayIsRolledBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t)
 		s.begin(fleet.Rollout{Text: "sidecar.streams: [{name: small, topics: [t], max_bytes: 100}]"})
 		time.Sleep(10 * time.Second)
@@ -187,7 +186,7 @@ func TestOverlayThatTurnsProducersAwayIsRolledBack(t *testing.T) {
 }
 
 func TestOverlayDiscardsAStreamOnlyOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t)
 		wantText(t, s.roll(fleet.Rollout{Text: "sidecar.removed_streams.discard: [x]"}), "done")
 		s.begin(fleet.Rollout{Text: "sidecar.streams: [{name: x, topics: [denied]}]"})
@@ -202,7 +201,7 @@ func TestOverlayDiscardsAStreamOnlyOnce(t *testing.T) {
 }
 
 func TestReadsLeaveTheBudgetForARollout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, "sidecar.upstreams.core.daily_budget=150KiB")
 		var body string
 		for calls := 0; calls < 1000 && !strings.HasPrefix(body, "error"); calls++ {
@@ -215,7 +214,7 @@ func TestReadsLeaveTheBudgetForARollout(t *testing.T) {
 }
 
 func TestBacklogOutlastsAnOverlayThatStopsCounting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const own, spare = "sidecar.streams=[{name: s, topics: [denied], ttl: 5s}]", "sidecar.upstreams.spare={kind: http, url: 'http://10.0.0.1:1'}"
 		s := startManaged(t, own, spare)
 		wantText(t, s.roll(fleet.Rollout{Text: "sidecar: {streams: [{name: s, topics: [denied]}], upstreams: {spare: {rate: 1MiB}}}"}), "done")
@@ -251,7 +250,7 @@ func TestInterruptedHealthWindowStopsNoRollout(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := startManaged(t)
 				s.begin(fleet.Rollout{Text: goodOverlay})
 				time.Sleep(10 * time.Second)
@@ -266,7 +265,7 @@ func TestInterruptedHealthWindowStopsNoRollout(t *testing.T) {
 }
 
 func TestOverlayOutlastsRestartsAndReloadsWithoutTheCore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const profile = "sidecar.upstreams.core.profiles=[{name: lte}]"
 		s := startManaged(t, profile)
 		wantText(t, s.roll(fleet.Rollout{Text: "sidecar.upstreams.core: {rate: 1MiB, profile: lte}"}), "done")

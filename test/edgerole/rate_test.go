@@ -47,15 +47,15 @@ type rateCase struct {
 }
 
 func TestAnEdgeOverItsRateKeepsItsBacklog(t *testing.T) {
-	for name, tt := range fixture.SampleByName(map[string]rateCase{
+	for name, tt := range map[string]rateCase{
 		"two groups":            {rate: 4000, size: 2000, unmeasured: true},
 		"large messages":        {rate: 4000, size: 40_000},
 		"older":                 {rate: 4000, size: 2000, older: true, oneQueue: true},
 		"older, just started":   {rate: 20_000, size: 5000, older: true, unmeasured: true},
 		"older, large messages": {rate: 15_000, size: 60_000, older: true, oneQueue: true},
-	}, 2) {
+	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testRate(t, tt) })
+			fixture.Bubble(t, func(t *testing.T) { testRate(t, tt) })
 		})
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -36,7 +35,7 @@ func (p *peer) callEdge(edge, route string) string {
 }
 
 func TestOwnerAndRightsDecideOnCallsOfAnEdge(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		c.joinShop(identity("closed"))
 		c.joinShop(identity("shown"), "sidecar.remote=read")
@@ -69,7 +68,7 @@ func TestOwnerAndRightsDecideOnCallsOfAnEdge(t *testing.T) {
 }
 
 func TestResponsesOfAnEdgeHoldNoSecret(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		s := c.joinShop(identity("shop"), managed, "log.level=debug",
 			`sidecar.upstreams.web={kind: http, url: "http://10.0.0.1:1/in?key=hunter2", token: hunter2, headers: [{name: X-Key, value: hunter2}]}`,
@@ -88,7 +87,7 @@ func TestResponsesOfAnEdgeHoldNoSecret(t *testing.T) {
 }
 
 func TestChangeDoesNotWaitInASilentLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		s := c.joinShop(identity("shop"), managed)
 		time.Sleep(10 * time.Second)
@@ -104,7 +103,7 @@ func TestChangeDoesNotWaitInASilentLink(t *testing.T) {
 }
 
 func TestEdgeWithADeniedTopicStaysWithinReach(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c, id := startCluster(t), identity("shop")
 		id.Send = []string{"allowed"}
 		c.joinShop(id, managed).send("denied", "x")

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -23,7 +22,7 @@ import (
 )
 
 func TestEachInputRepliesToARequestOfTheCore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		c.admin.must(send(protocol.SendMessageV2, "commands", "for nobody"))
 		host := c.last.Next().String()
@@ -116,7 +115,7 @@ func (d device) read() packets.Packet {
 }
 
 func TestAnEdgeRepliesOnlyToARequestThatItWasGiven(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		a := c.edge(identity("a"))
 		c.enroll(identity("b"))

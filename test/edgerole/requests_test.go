@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -164,7 +164,7 @@ func (c *core) dataOfB() string {
 
 func TestEveryRequestOfAnEdgeAgainstAnothersData(t *testing.T) {
 	t.Run("gateway", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			c := startCluster(t)
 			a, b := c.join(identity("a")), c.join(identity("b"))
 			testEveryRequest(t, c, a, b)
@@ -173,7 +173,7 @@ func TestEveryRequestOfAnEdgeAgainstAnothersData(t *testing.T) {
 		})
 	})
 	t.Run("servers alone", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			c := startCore(t)
 			testEveryRequest(t, c, c.edge(identity("a")), c.edge(identity("b")))
 		})

@@ -10,8 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -41,7 +41,7 @@ func TestEveryRouteOfAnEdgeAgainstAnothersData(t *testing.T) {
 	routes := append(routesIn(t, "node", `\.Handle(?:Func)?\("(GET|POST) (/[^"]*)"`, ""),
 		routesIn(t, "console", `c\.route\(\w+, "(\w+)", ((?:name\+)?"[^"]+")`, "/console/api/")...)
 	routes = append(routes, "GET /console/", "GET /v1/listeners", "POST /v1/status/dismiss", "POST /v1/reload", "GET /debug/pprof/")
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		c.enroll(identity("a"))
 		c.edge(identity("victim")).must(request(protocol.ReportEdge, names{edge: "victim", topic: "orders"}))

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -93,7 +93,7 @@ func (c *core) wantNoDenial() {
 func TestTheRoleSufficesForASidecar(t *testing.T) {
 	for _, topics := range [][]string{{"*"}, {"orders", "rpc*"}} {
 		t.Run(topics[0], func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testTheRoleSuffices(t, topics) })
+			fixture.Bubble(t, func(t *testing.T) { testTheRoleSuffices(t, topics) })
 		})
 	}
 }
@@ -176,7 +176,7 @@ func (s *shop) wantReconciled() {
 }
 
 func TestADeniedTopicWaitsAloneUntilTheEdgeJoinsAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c, dir := startCore(t), t.TempDir()
 		id := identity("a")
 		id.Send = []string{"orders"}

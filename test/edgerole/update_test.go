@@ -3,11 +3,11 @@ package edgerole
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -26,7 +26,7 @@ func (p *peer) wantSends(code protocol.ResponseCode, topics ...string) {
 }
 
 func TestAnUpdateMendsWhatTheListShows(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		c.join(identity("b"))
 		c.admin.wantSends(protocol.Success, "prices")
@@ -65,7 +65,7 @@ func TestAnUpdateMendsWhatTheListShows(t *testing.T) {
 }
 
 func TestOnlyATokenWithTopicsResetsAnUpdate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c, id := startCore(t), identity("a")
 		c.enroll(id)
 		c.update(enroll.Update{Send: []string{"logs"}}, "a")
@@ -87,7 +87,7 @@ func TestOnlyATokenWithTopicsResetsAnUpdate(t *testing.T) {
 }
 
 func TestAReceiverStopsNoSender(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		before := c.edge(identity("before"))
 		wantText(t, c.update(enroll.Update{Preview: true, Send: []string{"*"}, Receive: []string{"sales"}}, "office"), "sluice edge update before --send '*,!sales'")
@@ -107,7 +107,7 @@ func TestAReceiverStopsNoSender(t *testing.T) {
 }
 
 func TestAFleetCannotCommandItselfOnItsOwnTopics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		token := enroll.Update{Preview: true, Send: []string{"*"}, Receive: []string{"valves", "valves-{edge}", "{edge}-in-*"}}
 		var last *peer
@@ -124,7 +124,7 @@ func TestAFleetCannotCommandItselfOnItsOwnTopics(t *testing.T) {
 }
 
 func TestWhatANewIdMeansForOtherEdges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		c.admin.wantSends(protocol.Success, "commands")
 		shop := c.edge(receiver("shop", "commands*"))
@@ -149,7 +149,7 @@ func TestWhatANewIdMeansForOtherEdges(t *testing.T) {
 
 func TestAWildcardSendsNoCommandInATopicOfOtherEdges(t *testing.T) {
 	for _, tag := range []string{"pump", "all"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			c := startCluster(t)
 			c.join(receiver("pump", "valves"))
 			s := c.joinShop(identity("a"))

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -62,7 +61,7 @@ func wantWithheld(t *testing.T, text string) {
 }
 
 func TestServersWordsNeedTheRightToReadMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		echo := c.startEcho()
 		s := c.joinShop(identity("shop"), managed,
@@ -96,7 +95,7 @@ func TestServersWordsNeedTheRightToReadMessages(t *testing.T) {
 }
 
 func TestCauseOfARolloutNeedsTheRightToReadMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := &managedShop{core: startCluster(t)}
 		c := s.core
 		s.shop = c.joinShop(identity("shop"), managed, "sidecar.upstreams.web={kind: http, url: '"+c.startEcho()+"/503'}", "sidecar.routes=[{topics: [t], upstream: core}]")

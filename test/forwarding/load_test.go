@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
@@ -19,7 +18,7 @@ import (
 
 func TestLoadsFillTheLinkAndLetAlarmsPass(t *testing.T) {
 	const narrow, wide, long, s = 8000, 1_250_000, 600 * time.Millisecond, time.Second
-	for name, c := range fixture.SampleByName(map[string]struct {
+	for name, c := range map[string]struct {
 		load
 		last, alarm time.Duration
 		bytes       int
@@ -33,7 +32,7 @@ func TestLoadsFillTheLinkAndLetAlarmsPass(t *testing.T) {
 		"ramp":        {load{kind: "kafka", bandwidth: wide, topics: 1, messages: 2000, random: true}, 27 * s, 0, 1040},
 		"burst":       {load{kind: "sluice", bandwidth: wide, topics: 1, messages: 500, random: true, warm: true}, 4 * long, 0, 1070},
 		"trickle":     {load{kind: "sluice", bandwidth: wide, topics: 50, messages: 50, warm: true}, 3 * long, 0, 1100},
-	}, 4) {
+	} {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				c.roundTrip, c.alarms = long, c.alarm > 0

@@ -12,10 +12,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
-	"github.com/sluicemq/sluice/internal/testing/testbin"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -23,8 +21,8 @@ import (
 )
 
 var (
-	seeds     = flag.Int("seeds", fixture.Seeds(2, 1), "number of seeds to run for each kind of upstream")
-	firstSeed = flag.Int("first-seed", 1, "the first of those seeds; with 1, and without the race detector, the regression seeds run too")
+	seeds     = flag.Int("seeds", 2, "number of seeds to run for each kind of upstream")
+	firstSeed = flag.Int("first-seed", 1, "the first of those seeds; with 1, the regression seeds run too")
 	stepCount = flag.Int("steps", 30, "steps per seed; the kinds with refusals take a third")
 	without   = flag.String("without", "", "leave out these steps, given by name or number and separated by commas; the others stay the same")
 	showLog   = flag.Bool("log", false, "show the logs of the sidecar and the brokers")
@@ -68,7 +66,7 @@ func seedsOf(k kind) (list []int) {
 	for i := range *seeds {
 		list = append(list, *firstSeed+i)
 	}
-	if *firstSeed == 1 && !testbin.Race {
+	if *firstSeed == 1 {
 		list = append(list, regressionSeeds[k.name]...)
 	}
 	slices.Sort(list)

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -75,7 +74,7 @@ func (s *site) wantOffline(reason string) {
 }
 
 func TestPatternFollowsTopicsAndBrokers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, "s-1", "s-2")
 		s.start("roles=namesrv,broker")
 		c := s.connect()
@@ -106,7 +105,7 @@ func TestPatternFollowsTopicsAndBrokers(t *testing.T) {
 }
 
 func TestTopicDeletedWithABacklogIsAGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t) // Kafka lacks the topic, so the relay fills up
 		s.start("roles=namesrv,broker")
 		c := s.connect()
@@ -125,7 +124,7 @@ func TestTopicDeletedWithABacklogIsAGap(t *testing.T) {
 }
 
 func TestChangedPatternRepeatsNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, data := newSite(t, "s-1"), "data="+t.TempDir()
 		s.start("roles=namesrv,broker")
 		c := s.connect()
@@ -142,7 +141,7 @@ func TestChangedPatternRepeatsNothing(t *testing.T) {
 }
 
 func TestRelayThatHasLostItsStoreSaysSo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, "t", "u", "SLUICE_GAPS")
 		s.start("roles=namesrv,broker")
 		c := s.connect()
@@ -159,7 +158,7 @@ func TestRelayThatHasLostItsStoreSaysSo(t *testing.T) {
 }
 
 func TestStarRelaysKeysAndGapRecordsWithoutALoop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, "t", "SLUICE_GAPS")
 		s.sidecar(1, toCore, "sidecar.streams=[{name: brief, topics: [brief], ttl: 1s}]")
 		post(t, s.network, httpInput(1), "brief", `{"body": "expires"}`)
@@ -188,7 +187,7 @@ func TestStarRelaysKeysAndGapRecordsWithoutALoop(t *testing.T) {
 }
 
 func TestPatternKeepsTheOrderOfAQueueWithoutKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, "t")
 		s.start("roles=namesrv,broker")
 		c, bodies := s.connect(), strings.Split("abcdefghijklmnop", "")

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -39,7 +39,7 @@ func (b *secondGroup) retire() {
 func withSecondGroup(t *testing.T, test func(*testing.T, *cluster, *secondGroup)) {
 	for term, name := range []string{"single", "replicated"} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				b := &secondGroup{c: newCore(t), dir: t.TempDir(), term: int64(term)}
 				b.start()
 				test(t, b.c, b)

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -173,7 +174,7 @@ func eachFailOver(t *testing.T, test func(*testing.T, *cluster, fault)) {
 
 func eachFault(t *testing.T, start func(*testing.T) *cluster, test func(*testing.T, *cluster, fault)) {
 	for _, f := range faults {
-		t.Run(f.name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, start(t), f) }) })
+		t.Run(f.name, func(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { test(t, start(t), f) }) })
 	}
 }
 

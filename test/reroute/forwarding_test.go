@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sockets"
@@ -121,7 +121,7 @@ func TestLanesResumeAtTheNewMaster(t *testing.T) {
 
 // The old master stores a request and falls silent before its response.
 func TestUnacknowledgedMessagesArriveOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		s := c.startSite(nil)
 		s.produce()
@@ -213,7 +213,7 @@ func TestAnIdleSidecarSendsToTheNewMasterAtOnce(t *testing.T) {
 }
 
 func TestADeadLinkIsRarelyDialled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		s := c.startSite(nil)
 		s.produce()

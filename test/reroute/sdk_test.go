@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -84,7 +85,7 @@ func TestAFirstSendDuringAFailOverSucceeds(t *testing.T) {
 }
 
 func TestAFirstSendToASingleClosedPortFailsAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newEdgePair(t)
 		began := time.Now()
 		_, err := c.unusedProducer(c.names[1:]).Send(t.Context(), client.NewMessage(topic, []byte("first")))
@@ -109,7 +110,7 @@ func TestAnIdleProducerFollows(t *testing.T) {
 
 // A slave accepts and closes the connections to a socket that it has inherited.
 func TestSendOutlastsAPortThatClosesConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newEdgePair(t)
 		p, done := c.producer(client.ProducerOptions{}), make(chan error, 1)
 		must(t, senders["Send"](t.Context(), p, client.NewMessage(topic, []byte("before"))))
@@ -229,7 +230,7 @@ func TestAnAcknowledgementWaitsForTheNewMaster(t *testing.T) {
 
 // The old master and the name server beside it are cut off from the other servers, but not from the client.
 func TestAStaleNameServerDoesNotLeadBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		c.send("creates the topic")
 		early := c.connect()
@@ -284,7 +285,7 @@ func TestAKeyKeepsItsQueueWhileAnotherBrokerIsWritable(t *testing.T) {
 func TestAHealthyClusterIsNotPolled(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) *cluster{"core": newCore, "edge": newEdgePair} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				c := start(t)
 				c.send("creates the topic")
 				cl, traffic := c.connectCounting()

@@ -3,10 +3,10 @@ package reroute
 import (
 	"maps"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // members returns what one name server says about broker-a.
@@ -38,7 +38,7 @@ func TestLiveNameServersListTheNewMasterAtOnce(t *testing.T) {
 }
 
 func TestADeposedMasterStaysOutOfTheRoute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		c.failOver(faults[0])
 		stopDeposed := c.startBroker("broker-a", t.TempDir(), 0, 10910, 1)
@@ -58,7 +58,7 @@ func TestADeposedMasterStaysOutOfTheRoute(t *testing.T) {
 }
 
 func TestASilentNameServerHardlyDelaysAStop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		c.net.setSilent(host(2), true)
 		began := time.Now()
@@ -72,7 +72,7 @@ func TestASilentNameServerHardlyDelaysAStop(t *testing.T) {
 }
 
 func TestARestartedNameServerLearnsTheMaster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		c.stopNameServer[2]()
 		time.Sleep(time.Second)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol"
@@ -37,7 +38,7 @@ const (
 func TestSlowRatesSpareFlash(t *testing.T) {
 	for _, topics := range []int{1, 50} {
 		t.Run(fmt.Sprintf("%d topics", topics), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testSlowRate(t, topics) })
+			fixture.Bubble(t, func(t *testing.T) { testSlowRate(t, topics) })
 		})
 	}
 }

@@ -3,10 +3,10 @@ package sdk
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -15,7 +15,7 @@ import (
 func TestRetryAfterIsExactAtSluice(t *testing.T) {
 	for name, start := range map[string]func(*testing.T, *memnet.Network) Target{"broker": startBroker, "sidecar": startSidecar} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				e := newEnv(t, "Retries", start(t, memnet.New()))
 				e.createTopic(1)
 				results := []error{client.RetryAfter(nil, 7*time.Second), errHandler, client.RetryAfter(errHandler, 12*time.Second),
@@ -34,7 +34,7 @@ func TestRetryAfterIsExactAtSluice(t *testing.T) {
 }
 
 func TestReceiveReturnsNoMoreThanMaxBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		e := newEnv(t, "Images", startBroker(t, memnet.New()))
 		const size, count = 16 << 10, 40
 		q, p := e.createTopic(1)[0], e.producer()
@@ -66,7 +66,7 @@ func TestReceiveReturnsNoMoreThanMaxBytes(t *testing.T) {
 // Each failing queue exceeds its share, so its message is evicted and pulled again for every retry. Those pulls
 // must not be taken for a member that has missed the reset.
 func TestEvictedMessagesAreDeliveredOnceAfterAReset(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		e := newEnv(t, "Evicted", startBroker(t, memnet.New()))
 		queues, p := e.createTopic(8), e.producerOn(e.connect(), client.ProducerOptions{CompressOver: -1})
 		for _, q := range queues {

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -36,7 +37,7 @@ type popEnv struct {
 }
 
 func withPopBrokers(t *testing.T, o client.Options, test func(*popEnv)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		e := &popEnv{T: t, network: memnet.New(), dirs: map[string]string{}, nodes: map[string]*nodetest.Node{}}
 		nodetest.Start(t, e.network, t.TempDir(), "roles=[namesrv]", "namesrv.listen="+popNameServer)
 		for name := range popBrokers {

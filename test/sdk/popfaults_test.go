@@ -5,11 +5,11 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -17,7 +17,7 @@ import (
 
 // withPopMock runs a consumer against a mock broker, which supports only the pop requests that the test controls.
 func withPopMock(t *testing.T, test func(*popEnv, *clienttest.Cluster, *client.PopConsumer)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		e := &popEnv{T: t, network: memnet.New()}
 		cluster := clienttest.NewOn(t, e.network, 1, 1)
 		cluster.Broker("broker-a").CreateTopic("t", 1)

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -28,7 +29,7 @@ type restorableEnv struct {
 }
 
 func withRestorableBroker(t *testing.T, test func(*restorableEnv)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		e := &restorableEnv{network: memnet.New(), dir: t.TempDir()}
 		nodetest.Start(t, e.network, t.TempDir(), "roles=[namesrv]", "namesrv.listen="+nameServerAddr)
 		t.Cleanup(func() { e.node.Stop() }) // after the clients have closed

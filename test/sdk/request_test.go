@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // startRequest sends a request in the background. The returned function waits for its outcome.
@@ -30,7 +31,7 @@ func startRequest(t *testing.T, p *client.Producer, body string, timeout time.Du
 }
 
 func TestRepliesReachTheirRequestsAcrossABrokerRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		site := newSendSite(t)
 		requester, replier := site.producer("requester", nil), site.producer("replier", nil)
 		outcomes := map[string]func() (*client.Message, error){}
@@ -57,7 +58,7 @@ func TestRepliesReachTheirRequestsAcrossABrokerRestart(t *testing.T) {
 }
 
 func TestRequestEndsWithItsDeadlineOrItsProducer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		site := newSendSite(t)
 		requester, replier := site.producer("requester", nil), site.producer("replier", nil)
 		if _, err := startRequest(t, requester, "x", time.Second)(); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrUnavailable) {
@@ -78,7 +79,7 @@ func TestRequestEndsWithItsDeadlineOrItsProducer(t *testing.T) {
 }
 
 func TestRecallCancelsADelayedMessage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		site := newSendSite(t)
 		p := site.producer("sender", nil)
 		var results [2]client.SendResult

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -41,7 +42,7 @@ const (
 
 // withSite runs a test at a site whose brokers register at the first of its name servers, or at both.
 func withSite(t *testing.T, registered int, test func(*testing.T, *site)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := &site{T: t, net: memnet.NewSite(time.Millisecond)}
 		for i := range s.hosts {
 			s.hosts[i] = s.net.Boot(siteIP(i))

@@ -29,7 +29,7 @@ func runSuite(t *testing.T, start func(*testing.T) Target) {
 	for _, s := range Scenarios() {
 		t.Run(s.Name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { s.Run(t, start(t)) })
+			fixture.Bubble(t, func(t *testing.T) { s.Run(t, start(t)) })
 		})
 	}
 }
@@ -63,7 +63,7 @@ func startSidecar(t *testing.T, network *memnet.Network) Target {
 
 // TestRepliesCrossTheSidecar: clients of a sidecar get replies from a consumer at its upstream.
 func TestRepliesCrossTheSidecar(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		core := newEnv(t, "Requests", startBroker(t, network))
 		core.createTopic(2)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -99,7 +100,7 @@ func mustTransact(t *testing.T, p *client.Producer, body string, execute client.
 }
 
 func TestTransactionIsVisibleOnlyAfterCommit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		site := newSendSite(t)
 		p := site.producer("sender", client.CheckFunc(func(_ context.Context, m *client.Message) client.TransactionState {
 			t.Errorf("check of %q, which is decided or still executing", m.Body)
@@ -126,7 +127,7 @@ func TestTransactionIsVisibleOnlyAfterCommit(t *testing.T) {
 }
 
 func TestCheckBackSettlesPanics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		site, body := newSendSite(t), strings.Repeat("compressed", 1000)
 		var checks atomic.Int32
 		p := site.producer("sender", client.CheckFunc(func(_ context.Context, m *client.Message) client.TransactionState {
@@ -148,7 +149,7 @@ func TestCheckBackSettlesPanics(t *testing.T) {
 }
 
 func TestIdleProducerAnswersCheckBacksAfterABrokerRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		site := newSendSite(t)
 		sender := site.producer("sender", decided(client.Unknown))
 		r := mustTransact(t, sender, "x", decided(client.Unknown))
@@ -164,7 +165,7 @@ func TestIdleProducerAnswersCheckBacksAfterABrokerRestart(t *testing.T) {
 }
 
 func TestProducerWithoutCheckerLeavesCheckBacksToOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		site := newSendSite(t)
 		plain := site.producer("plain", nil)
 		var ids []string

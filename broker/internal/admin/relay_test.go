@@ -5,10 +5,10 @@ import (
 	"log/slog"
 	"net/netip"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -25,7 +25,7 @@ func (unresponsiveConn) Call(ctx context.Context, _ *protocol.Command) (*protoco
 }
 
 func TestRequestToAnUnresponsiveConsumerTimesOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		table := clients.New(clients.Options{})
 		_, err := table.Heartbeat(unresponsiveConn{}, clients.Client{}, &protocol.HeartbeatData{
 			ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}},

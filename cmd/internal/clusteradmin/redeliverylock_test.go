@@ -3,15 +3,15 @@ package clusteradmin
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // The server has no address, so errNoMaster shows that a request was attempted.
 func TestPausedRedeliveryStops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		b := &snapshot{}
 		r := &redeliverer{
 			deadLetters: &deadLetters{snapshot: b},

@@ -4,13 +4,13 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -139,7 +139,7 @@ func TestUsersAndRules(t *testing.T) {
 }
 
 func TestStatusWithholdsVariablesAndServersWords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		o := nodetest.Options(network, t.TempDir(), "admin.listen=0.0.0.0:9880", "sidecar.doors.http.listen=0.0.0.0:9801",
 			"access={authentication: true, authorization: true, admin: {user: root, password: root-secret}}",

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
@@ -15,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -218,7 +218,7 @@ func TestRedeliveredDeadLettersAreNotCounted(t *testing.T) {
 }
 
 func TestTheNodeKeepsAQuarterOfAnHourForTheCharts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		v := start(t)
 		time.Sleep(10 * time.Minute)
 		v.put("orders", textIn(0, "one"))

@@ -78,7 +78,7 @@ func startShop(t *testing.T, mode fleet.Mode, settings ...string) (root visitor,
 }
 
 func TestCommandsNeedRightsOnTheirTopic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const list, send, open = api + "commands?id=shop", api + "commands/send?id=shop", `{"body":"open","ttl":"1h"}`
 		root, _, _ := startShop(t, fleet.Off, "sidecar.commands=true")
 		sender, reader := root.addUser("sender", "Topic:commands Pub"), root.addUser("reader", "Topic:commands Sub")
@@ -96,7 +96,7 @@ func TestCommandsNeedRightsOnTheirTopic(t *testing.T) {
 }
 
 func TestCallsOfAnEdgeNeedRightsAndTheOwnSite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		root, edge, _ := startShop(t, fleet.Manage)
 		root.expect(livePath, "", http.StatusOK, `"status":"degraded"`, `"name":"core"`, `"dead_letters":{"total":2,`, `"message_id"`, `"may_manage":true`)
 		root.expect(api+"edge/live?id=absent", "", http.StatusNotFound)
@@ -134,7 +134,7 @@ func TestCallsOfAnEdgeNeedRightsAndTheOwnSite(t *testing.T) {
 
 func TestAnEdgeSaysWhatItDoesNotAllow(t *testing.T) {
 	for mode, status := range map[fleet.Mode]int{fleet.Off: http.StatusBadGateway, fleet.Read: http.StatusOK} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			root, _, _ := startShop(t, mode)
 			root.expect(livePath, "", status)
 			root.expect(replayPath, allLetters, http.StatusBadGateway, "sidecar.remote: "+string(mode))
@@ -143,7 +143,7 @@ func TestAnEdgeSaysWhatItDoesNotAllow(t *testing.T) {
 }
 
 func TestASilentEdgeDelaysNoOtherPage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		root, _, uplink := startShop(t, fleet.Manage)
 		uplink.dead.Store(true)
 		began := time.Now()
@@ -163,7 +163,7 @@ func TestASilentEdgeDelaysNoOtherPage(t *testing.T) {
 }
 
 func TestRolloutsAreListedWithoutTheirFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		root, _, _ := startShop(t, fleet.Manage)
 		for _, text := range []string{"log: {level: info}", "sidecar: {upstreams: {absent: {rate: 1MiB}}}"} {
 			_, err := root.node.Broker().Edges().Manager().Start(t.Context(), fleet.Rollout{Edges: []string{"*"}, Text: text})

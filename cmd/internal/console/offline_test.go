@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"net/http"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestFailedCallSaysWhetherTheEdgeIsOffline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		root, _, uplink := startShop(t, fleet.Off)
 		if _, body := root.expect(livePath, "", http.StatusBadGateway); bytes.Contains(body, []byte(`"offline"`)) {
 			t.Errorf("an edge that rejects calls is reported as %s", body)

@@ -5,11 +5,12 @@ import (
 	"net/http"
 	"slices"
 	"testing"
-	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestWorkersAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		pool := newWorkers(1)
 		first, second := pool.acquire(t.Context()), pool.acquire(t.Context())
 		if e, ok := errors.AsType[*statusError](second); first != nil || !ok || e.code != http.StatusTooManyRequests {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -16,7 +17,7 @@ func TestConsoleAndMetricsShowUnacknowledgedMessages(t *testing.T) {
 		store, prefix string
 		namesrv, http node.ListenerName
 	}{{"broker", "sluice_broker_", node.Namesrv, node.Admin}, {"sidecar", "sluice_", node.SidecarRocketMQ, node.SidecarHTTP}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			v := start(t)
 			synctest.Wait()
 			c, err := client.New(client.Options{Network: v.network, NameServers: []string{v.node.Addr(tt.namesrv)}})

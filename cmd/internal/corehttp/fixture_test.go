@@ -16,7 +16,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -93,7 +92,7 @@ type user struct {
 // run runs a test on a core. settings are those of the first host.
 func run(t *testing.T, test func(*testing.T, *core), settings ...string) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := &core{t: t, network: &network{Network: memnet.New()}, dirB: t.TempDir()}
 		c.start(t.TempDir(), append([]string{"roles=namesrv,broker", "http.listen=127.0.0.1:9890"}, settings...)...)
 		c.startB()

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
@@ -79,7 +78,7 @@ func fullReport() *Report {
 // scrapeAllRoles returns the metrics of a full report and of a fleet with a quiet edge, by name.
 func scrapeAllRoles(t *testing.T) map[string]*dto.MetricFamily {
 	response := httptest.NewRecorder()
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "edges.json")
 		fixture.WriteFile(t, path+".rollouts.json", `{"rollouts": [{"version": "1-abcd", "edges": ["*"], "stop": {"edge": "edge"}}]}`)
 		edges := fleet.Open(fleet.Options{FS: segment.OS(), Path: path, Logger: slog.New(slog.DiscardHandler)})

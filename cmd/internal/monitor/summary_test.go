@@ -2,15 +2,15 @@ package monitor_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestSummaryIsReusedInProportionToItsCost(t *testing.T) {
 	for cost, reuse := range map[time.Duration]time.Duration{0: 500 * time.Millisecond, 100 * time.Millisecond: 2 * time.Second, time.Second: 5 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m, reads := monitor.New(), 0
 			m.Sources.Namesrv = func() monitor.Namesrv {
 				time.Sleep(cost)

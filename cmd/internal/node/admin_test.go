@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -20,6 +19,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/observe/brokerstats"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -80,7 +80,7 @@ func TestAdminListenerServesEveryRole(t *testing.T) {
 		"namesrv": "sluice_namesrv_brokers 0", "broker": "sluice_broker_spool_writable 1", "sidecar": "sluice_spool_writable 1",
 		"sidecar,broker,namesrv": "sluice_namesrv_brokers 1",
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			admin := adminClient{t: t, network: memnet.New(), addr: adminAddr}
 			nodetest.Start(t, admin.network, t.TempDir(), adminListen, "roles="+roles)
 			time.Sleep(time.Second)
@@ -112,7 +112,7 @@ func TestAdminListenerServesEveryRole(t *testing.T) {
 }
 
 func TestAdminListenerChecksVisitors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		local := adminClient{t: t, network: memnet.New(), addr: adminAddr}
 		nodetest.Start(t, local.network, t.TempDir(), adminListen, "roles=sidecar",
 			"access={authentication: true, admin: {user: root, password: secret}}")
@@ -151,7 +151,7 @@ func stall(fs *faultfs.FS, match func(faultfs.Op) bool) (resume func()) {
 }
 
 func TestProbesDuringRecoveryAndWithAHungBrokerDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		admin, dir := adminClient{t: t, network: memnet.New(), addr: adminAddr}, t.TempDir()
 		fs, err := faultfs.New(dir)
 		must(t, err)
@@ -210,7 +210,7 @@ func TestReplicaProbe(t *testing.T) {
 }
 
 func TestBrokerMetricsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const names = brokerstats.Top + 20
 		admin := adminClient{t: t, network: memnet.New(), addr: adminAddr}
 		n := nodetest.Start(t, admin.network, t.TempDir(), adminListen, "roles=namesrv,broker", "broker.flush=async")

@@ -10,7 +10,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -52,7 +51,7 @@ func addUser(t *testing.T, root *client.Client, addr, name, resource, action str
 }
 
 func TestMetricsNeedTheRightToReadTheCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		admin := adminClient{t: t, network: memnet.New(), addr: adminAddr, from: "192.0.2.7"}
 		addr := nodetest.Start(t, admin.network, t.TempDir(), adminListen, "roles=namesrv,broker", withRules).Addr(node.Broker)
 		root := signedClient(t, admin.network, addr, "root", "secret")
@@ -70,7 +69,7 @@ func TestMetricsNeedTheRightToReadTheCluster(t *testing.T) {
 }
 
 func TestEachDenialOfTheRocketMQInputCountsOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		admin := adminClient{t: t, network: memnet.New(), addr: adminAddr}
 		addr := nodetest.Start(t, admin.network, t.TempDir(), adminListen, "roles=sidecar", withRules,
 			"sidecar.inputs.rocketmq.users=[{user: root}, {user: pump}]").Addr(node.SidecarRocketMQ)
@@ -94,7 +93,7 @@ func TestEachDenialOfTheRocketMQInputCountsOnce(t *testing.T) {
 }
 
 func TestAdminListenerWithTLS(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		cert, key := fixture.Certificate(t)
 		n := nodetest.Start(t, network, t.TempDir(), adminListen, "roles=namesrv", fmt.Sprintf("admin.tls={cert: %q, key: %q}", cert, key))
@@ -120,7 +119,7 @@ func TestAdminListenerWithTLS(t *testing.T) {
 
 // The admin listener stops together with the stores, so a scrape can outlast them.
 func TestAScrapeAfterTheStopOpensNoFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
 		n := nodetest.Start(t, network, dir, upstreamKey+"namesrv=127.0.0.1:1")
 		post(t, network, n, "waits")

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client/admin"
@@ -16,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -69,7 +69,7 @@ func wantCommandInStatus(t *testing.T, edge *nodetest.Node, host fleet.RefusedHo
 }
 
 func TestHostWithAnExpiredTokenIsListedAndAdmitted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		time.Sleep(2 * time.Hour)
@@ -97,7 +97,7 @@ func TestHostWithAnExpiredTokenIsListedAndAdmitted(t *testing.T) {
 }
 
 func TestDamagedTokenIsNotListed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
 		claims, _, _ := strings.Cut(s.token("a").Text(), ".")
@@ -109,7 +109,7 @@ func TestDamagedTokenIsNotListed(t *testing.T) {
 }
 
 func TestRevokedEdgeIsAdmittedWhileItRuns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -132,7 +132,7 @@ func TestRevokedEdgeIsAdmittedWhileItRuns(t *testing.T) {
 }
 
 func TestAdmittedCloneRestartsUnderItsOwnID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -174,7 +174,7 @@ func TestAdmittedCloneRestartsUnderItsOwnID(t *testing.T) {
 }
 
 func TestEntryOfACloneEndsWhenItIsAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -203,7 +203,7 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 		"backup that has sent": {fromBackup: true, early: []string{"early"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s, dir, spare := newSecuredSite(t), t.TempDir(), t.TempDir()
 				token := s.token("a")
 				s.runCore()
@@ -258,7 +258,7 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 }
 
 func TestBackupFromBeforeAnAdmissionKeepsItsID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		s.runCore()
 		token := s.token("a")
@@ -280,7 +280,7 @@ func TestBackupFromBeforeAnAdmissionKeepsItsID(t *testing.T) {
 }
 
 func TestSecondHostOfATokenForOneIDIsAClone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := newMountPoint(t, "a", 2)
 		post(t, m.network, m.runEdge(t.TempDir(), m.token), "second")
 		m.awaitRefused("a", enroll.CauseClone)
@@ -291,7 +291,7 @@ func TestSecondHostOfATokenForOneIDIsAClone(t *testing.T) {
 }
 
 func TestListShowsNoOutageAfterAnAdmission(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		token := s.token("a")
 		time.Sleep(2 * time.Hour)
@@ -309,7 +309,7 @@ func TestListShowsNoOutageAfterAnAdmission(t *testing.T) {
 }
 
 func TestListShowsSoonThatADownlinkHasFollowedItsUpstream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		edge := s.runEdge(t.TempDir(), s.token("a"))
 		post(t, s.network, edge, "1")

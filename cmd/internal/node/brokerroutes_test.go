@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -115,7 +114,7 @@ func padded(first, n int) (bodies, numbers []string) {
 }
 
 func TestReloadGivesABrokerItsFirstRoute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		core := newRoutingCore(t).start("")
 		edge := nodetest.Start(t, core.network, t.TempDir(), "roles=sidecar", "sidecar.edge_id=shop-1")
 		post(t, core.network, edge, "before")
@@ -152,7 +151,7 @@ func TestReloadGivesABrokerItsFirstRoute(t *testing.T) {
 }
 
 func TestBrokersRouteDoesNotDelayAMessageAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		core := newRoutingCore(t)
 		core.start(kafkaRoute(core.kafka)).send("demo", "at once")
 		producer, err := connect(t, client.Options{Network: core.network}).NewProducer(client.ProducerOptions{Group: "test"})
@@ -172,7 +171,7 @@ func TestBrokersRouteDoesNotDelayAMessageAgain(t *testing.T) {
 }
 
 func TestBrokerKeepsAndReplaysDeadLetters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		core := newRoutingCore(t)
 		large := fmt.Sprintf("%-50000s", "large")
 		core.start(kafkaRoute(core.kafka)).send("demo", "a", large, "z")
@@ -193,7 +192,7 @@ func TestBrokerKeepsAndReplaysDeadLetters(t *testing.T) {
 func TestAgeSparesWhatABrokersRouteHasNotSent(t *testing.T) {
 	for name, age := range map[string]string{"store": "broker.store.max_age=1m", "topic": "broker.store.topic_max_age=[{topics: [demo], max_age: 1m}]"} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				core := newRoutingCore(t, age, "broker.store.segment=128KiB", "broker.max_message=16KiB")
 				bodies, numbers := padded(0, 150)
 				core.kafka.Stop()
@@ -221,7 +220,7 @@ func TestAgeSparesWhatABrokersRouteHasNotSent(t *testing.T) {
 }
 
 func TestFullBrokerWarnsOfABacklogAndReportsItsLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		core := newRoutingCore(t, "broker.store.segment=128KiB", "broker.store.max_bytes=384KiB", "broker.max_message=16KiB", "broker.auto_create_topic=false")
 		core.kafka.Stop()
 		bodies, numbers := padded(0, 300)
@@ -264,7 +263,7 @@ func TestFullBrokerWarnsOfABacklogAndReportsItsLoss(t *testing.T) {
 }
 
 func TestDeletedTopicLeavesAGapAtABrokersRoute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		core := newRoutingCore(t)
 		core.kafka.Stop()
 		core.start(kafkaRoute(core.kafka)).send("demo", "a", "b", "c")
@@ -282,7 +281,7 @@ func TestDeletedTopicLeavesAGapAtABrokersRoute(t *testing.T) {
 }
 
 func TestCoresThatRouteToEachOtherComeToRest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const otherNamesrv = "127.0.0.1:19876"
 		core := newRoutingCore(t)
 		other := nodetest.Start(t, core.network, t.TempDir(), "roles=namesrv,broker", "namesrv.listen="+otherNamesrv, "broker.namesrv="+otherNamesrv,

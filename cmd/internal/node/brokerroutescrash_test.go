@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -24,7 +23,7 @@ func TestPowerCutLeavesEachMessageOfABrokersRouteOrItsGap(t *testing.T) {
 	bodies, numbers := padded(0, 190)
 	var images []string
 	parent := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		disk, err := faultfs.New(dir)
 		must(t, err)
@@ -51,8 +50,8 @@ func TestPowerCutLeavesEachMessageOfABrokersRouteOrItsGap(t *testing.T) {
 	if len(images) < 8 {
 		t.Fatalf("only %d steps were seen", len(images))
 	}
-	for _, image := range fixture.Sample(images, 3) {
-		synctest.Test(t, func(t *testing.T) {
+	for _, image := range images {
+		fixture.Bubble(t, func(t *testing.T) {
 			core := newRoutingCore(t, append(small, "data="+image)...)
 			core.start(kafkaRoute(core.kafka))
 			time.Sleep(time.Minute)

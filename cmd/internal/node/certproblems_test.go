@@ -5,7 +5,6 @@ import (
 	"crypto/x509/pkix"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -29,7 +28,7 @@ func reloadNode(t *testing.T, n *nodetest.Node) {
 }
 
 func TestAnInvalidCertificateWaitsWhileTheCurrentOneIsValid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, ca := memnet.New(), newAuthority(t, "ca")
 		files := fixture.Issue(t, ca, dated("first", -time.Hour, year))
 		n := nodetest.Start(t, network, t.TempDir(), "roles=namesrv", "namesrv.tls="+tlsKeys(files))
@@ -62,7 +61,7 @@ func TestAnInvalidCertificateWaitsWhileTheCurrentOneIsValid(t *testing.T) {
 }
 
 func TestClientCAFollowsItsFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, file := memnet.New(), filepath.Join(t.TempDir(), "ca.pem")
 		expired, old, next := fixture.Issue(t, nil, dated("expired", -year, -time.Hour)), fixture.Issue(t, nil, dated("old", -year, time.Hour)), newAuthority(t, "next")
 		joinFiles(t, file, expired.Cert, old.Cert, next.Cert)
@@ -94,7 +93,7 @@ func TestClientCAFollowsItsFile(t *testing.T) {
 
 func TestAnUpstreamsFilesShowInStatusWhileTheyAreConfigured(t *testing.T) {
 	for _, expiring := range []string{"ca", "client"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			ends := map[string]time.Duration{"ca": year, "client": year, expiring: time.Hour}
 			network, ca := memnet.New(), fixture.Issue(t, nil, dated("ca", -year, ends["ca"]))
 			section := tlsKeys(fixture.Issue(t, &ca, dated("core", -year, year)))
@@ -115,7 +114,7 @@ func TestAnUpstreamsFilesShowInStatusWhileTheyAreConfigured(t *testing.T) {
 }
 
 func TestASidecarWithAWrongClockSpools(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, ca := memnet.New(), fixture.Issue(t, nil, dated("ca", time.Hour, year))
 		files := fixture.Issue(t, &ca, dated("host", time.Hour, year))
 		section := tlsKeys(files, "client_ca: "+ca.Cert)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -26,7 +27,7 @@ func (n *dialCounter) Dial(ctx context.Context, address string) (net.Conn, error
 }
 
 func TestTunnelsToTheGatewaysOwnServersNeedNoSocket(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		network := &dialCounter{Network: s.network}
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker", s.gateway(443))
@@ -45,7 +46,7 @@ func TestTunnelsToTheGatewaysOwnServersNeedNoSocket(t *testing.T) {
 }
 
 func TestACoreSaysThatItRefusesConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		core := nodetest.Start(t, network, t.TempDir(), "roles=namesrv", adminListen)
 		for range remoting.DefaultMaxConns + 1 {

@@ -12,7 +12,7 @@ import (
 )
 
 func TestRoleChangeInterruptsAStalledControlCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		p := newPair(t, network, "sidecar").start()
 		listener, err := network.Listen("127.0.0.1:0")

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -42,7 +43,7 @@ func backupOf(t *testing.T, dir string) string {
 }
 
 func TestCoreTellsMovesRollbacksAndClonesApart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, first := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -71,7 +72,7 @@ func TestCoreTellsMovesRollbacksAndClonesApart(t *testing.T) {
 }
 
 func TestSecondCopyWaitsUntilTheFirstIsGone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -94,7 +95,7 @@ func TestSecondCopyWaitsUntilTheFirstIsGone(t *testing.T) {
 
 func TestOneCopyHoldsAllBrokerGroups(t *testing.T) {
 	for _, headStart := range []time.Duration{0, 30 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s, dir := newSecuredSite(t), t.TempDir()
 			token := s.token("a")
 			s.runCore()
@@ -147,7 +148,7 @@ func (s *securedSite) changeAuthority(a *enroll.Authority, err error) {
 }
 
 func TestBackupFromBeforeARotationIsListedOnlyAfterTheRetirement(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -175,7 +176,7 @@ func TestBackupFromBeforeARotationIsListedOnlyAfterTheRetirement(t *testing.T) {
 }
 
 func TestCoreWithARetiredAuthoritySaysSo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
 		awaitHealthy(t, s.runEdge(t.TempDir(), s.token("a")))
@@ -195,7 +196,7 @@ func TestCoreWithARetiredAuthoritySaysSo(t *testing.T) {
 }
 
 func TestFailoverOfAPairIsNoRollback(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
 		hosts := declaredHosts(t, s.network, "cluster={members: ['a=127.0.0.1:7000', 'b=127.0.0.1:7010'], witness: 'c=127.0.0.1:7020'}",
@@ -218,7 +219,7 @@ func TestFailoverOfAPairIsNoRollback(t *testing.T) {
 
 func TestSnapshotOfARunIsARollbackOnlyIfItLacksMessages(t *testing.T) {
 	for _, findings := range []string{"", "rolled-back"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s, dir := newSecuredSite(t), t.TempDir()
 			token := s.token("a")
 			s.runCore()

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -42,7 +42,7 @@ func (m *member) startWith(settings ...string) {
 const noCluster = "cluster={members: [], witness: '', self: ''}"
 
 func TestDeclaredCoreFormsAroundAnExistingStore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		hosts := declaredHosts(t, network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020")
 		old := hosts[2]
@@ -78,7 +78,7 @@ func TestDeclaredCoreFormsAroundAnExistingStore(t *testing.T) {
 }
 
 func TestDeclaredPairContinuesASidecarWithoutDuplicates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, coreDir := memnet.New(), t.TempDir()
 		core := nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
 		hosts := declaredHosts(t, network, "cluster={members: ['a=127.0.0.1:7000', 'b=127.0.0.1:7010'], witness: 'c=127.0.0.1:7020'}", upstreamKey+"namesrv="+namesrvAddr)
@@ -102,7 +102,7 @@ func TestDeclaredPairContinuesASidecarWithoutDuplicates(t *testing.T) {
 }
 
 func TestGroupMovesToTheDeclarationHostByHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		var hosts []*member
 		for i, name := range []string{"east", "west", "north"} {

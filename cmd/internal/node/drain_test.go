@@ -8,7 +8,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
@@ -23,7 +22,7 @@ const (
 )
 
 func TestDrainOutlastsAnOutageAndItsBackoff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		edge := nodetest.Start(t, network, t.TempDir(), "roles=sidecar", drainOnStop, upstreamKey+"backoff.min=1h", upstreamKey+"backoff.max=1h")
 		post(t, network, edge, "before")
@@ -39,7 +38,7 @@ func TestDrainOutlastsAnOutageAndItsBackoff(t *testing.T) {
 }
 
 func TestDrainEndsAtItsLimitAndKeepsTheBacklog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
 		edge := nodetest.Start(t, network, dir, "roles=sidecar", drainOnStop)
 		post(t, network, edge, "one", "two")
@@ -56,7 +55,7 @@ func TestDrainEndsAtItsLimitAndKeepsTheBacklog(t *testing.T) {
 
 // With flush: async, a message is acknowledged before it is in a queue.
 func TestDrainReachesABrokerInTheSameProcess(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
 		all := nodetest.Start(t, network, dir, drainOnStop, "sidecar.flush=async")
 		post(t, network, all, "last")

@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A mountPoint is a data directory that shows either a disk or what lies beneath it.
@@ -82,7 +82,7 @@ func (m *mountPoint) reportsUntilDismissed(code, cause string) {
 
 func TestEmptyStartOfAKnownHostIsReported(t *testing.T) {
 	for _, id := range []string{"a", ""} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := newMountPoint(t, id, 9)
 			m.toggle("waiting")
 			m.awaitCommands(m.edge, "waiting")
@@ -98,7 +98,7 @@ func TestEmptyStartOfAKnownHostIsReported(t *testing.T) {
 
 func TestEmptyStartWithAUsedTokenIsReported(t *testing.T) {
 	for _, id := range []string{"a", ""} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := newMountPoint(t, id, 1)
 			m.toggle()
 			post(t, m.network, m.edge, "hidden")
@@ -112,7 +112,7 @@ func TestEmptyStartWithAUsedTokenIsReported(t *testing.T) {
 }
 
 func TestEmptyStartOfAnotherEdgeIsNotReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := newMountPoint(t, "", 9)
 		m.edge.Stop()
 		other := m.runEdge(t.TempDir(), m.token)
@@ -120,7 +120,7 @@ func TestEmptyStartOfAnotherEdgeIsNotReported(t *testing.T) {
 		awaitHealthy(t, other)
 		awaitHealthy(t, m.runEdge(m.dir, m.token))
 	})
-	synctest.Test(t, func(t *testing.T) { // the first edge is running, so the second is on another host
+	fixture.Bubble(t, func(t *testing.T) { // the first edge is running, so the second is on another host
 		m := newMountPoint(t, "a", 1)
 		second := m.runEdge(t.TempDir(), m.token)
 		awaitReason(t, second, "used up")
@@ -131,7 +131,7 @@ func TestEmptyStartOfAnotherEdgeIsNotReported(t *testing.T) {
 }
 
 func TestReturnedDiskIsAdmittedUnderItsID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := newMountPoint(t, "a", 1)
 		m.toggle()
 		post(t, m.network, m.edge, "hidden")

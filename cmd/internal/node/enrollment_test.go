@@ -118,7 +118,7 @@ func cloneOf(t *testing.T, dir string) string {
 }
 
 func TestEdgeSpoolsUntilItCanJoin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("")
 		edge := s.runEdge(dir, token)
@@ -139,7 +139,7 @@ func TestEdgeSpoolsUntilItCanJoin(t *testing.T) {
 }
 
 func TestEdgeReturnsAfterMonthsAndFollowsRotations(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -168,7 +168,7 @@ func TestEdgeReturnsAfterMonthsAndFollowsRotations(t *testing.T) {
 }
 
 func TestOpenTunnelEndsWhenItsCertificateIsDue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		token := s.token("a")
 		member, err := enroll.OpenMember(enroll.MemberOptions{Dir: t.TempDir(), Token: token, DefaultEdge: strings.Clone})
@@ -197,7 +197,7 @@ func TestOpenTunnelEndsWhenItsCertificateIsDue(t *testing.T) {
 }
 
 func TestRevokedEdgeGetsNothingUntilItJoinsAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -227,7 +227,7 @@ func TestRevokedEdgeGetsNothingUntilItJoinsAgain(t *testing.T) {
 }
 
 func TestCloneOfARunningEdgeNeverTakesItsCommands(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -276,7 +276,7 @@ func (c dyingConn) Write(p []byte) (int, error) {
 }
 
 func TestStartAfterAPowerCutIsNoClone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
 		s.runCore()
@@ -295,7 +295,7 @@ func TestStartAfterAPowerCutIsNoClone(t *testing.T) {
 }
 
 func TestNewAndRestoredBrokersLearnOfEdges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
 		kept, revoked := s.runEdge(t.TempDir(), s.token("kept")), s.runEdge(t.TempDir(), s.token("revoked"))
@@ -319,7 +319,7 @@ func TestNewAndRestoredBrokersLearnOfEdges(t *testing.T) {
 }
 
 func TestPasswordsAndOwnCertificatesWorkBesideTheAuthority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore("gateway.tls.cert="+s.cert, "gateway.tls.key="+s.key)
 		post(t, s.network, s.runEdge(t.TempDir(), s.token("a")), "1")
@@ -335,7 +335,7 @@ func TestPasswordsAndOwnCertificatesWorkBesideTheAuthority(t *testing.T) {
 }
 
 func TestPairFailsOverAfterItsTokenHasExpired(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
 		token, err := s.authority.NewToken(enroll.Claims{
@@ -354,7 +354,7 @@ func TestPairFailsOverAfterItsTokenHasExpired(t *testing.T) {
 }
 
 func TestCoreHostsWithDifferentAuthoritiesSaySo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		hosts := declaredHosts(t, s.network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020", securedAccess, "gateway.authority="+s.file)
 		for i, h := range hosts {
@@ -369,7 +369,7 @@ func TestCoreHostsWithDifferentAuthoritiesSaySo(t *testing.T) {
 }
 
 func TestReplicaWithAnAuthorityNeedsNoGateway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		hosts := declaredHosts(t, s.network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020", securedAccess, "gateway.authority="+s.file)
 		startDeclared(hosts...)

@@ -3,7 +3,6 @@ package node_test
 import (
 	"encoding/json"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -18,7 +17,7 @@ import (
 )
 
 func TestGroupAddedWhileTheFirstIsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		front := []string{"roles=namesrv", securedAccess, "gateway.listen=127.0.0.1:443", "gateway.authority=" + s.file}
 		names := nodetest.Start(t, s.network, s.coreDir, front...)
@@ -63,7 +62,7 @@ func TestGroupAddedWhileTheFirstIsDown(t *testing.T) {
 }
 
 func TestRunningEdgeGetsTheCommandsOfAnAddedGroup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const address = "127.0.0.1:11911"
 		s := newSecuredSite(t)
 		s.runCore()
@@ -83,7 +82,7 @@ func TestRunningEdgeGetsTheCommandsOfAnAddedGroup(t *testing.T) {
 }
 
 func TestRestoredCoreRevokesAnEdgeThatItDoesNotKnow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		s.runCore()
 		token := s.token("stolen")

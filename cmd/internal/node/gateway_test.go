@@ -97,7 +97,7 @@ func awaitReason(t *testing.T, edge *nodetest.Node, want string) {
 }
 
 func TestSendsDownlinksAndReportsPassTheGateway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		core, atCore := s.startCore(adminListen), connect(t, client.Options{Network: s.network})
 		must(t, admin.CreateTopic(t.Context(), atCore, core.Addr(node.Broker), oneQueue("orders")))
@@ -128,7 +128,7 @@ func TestSendsDownlinksAndReportsPassTheGateway(t *testing.T) {
 }
 
 func TestAReplyReturnsThroughTheGateway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		core, atCore := s.startCore(), connect(t, client.Options{Network: s.network})
 		must(t, admin.CreateTopic(t.Context(), atCore, core.Addr(node.Broker), oneQueue("questions")))
@@ -149,7 +149,7 @@ func TestAReplyReturnsThroughTheGateway(t *testing.T) {
 }
 
 func TestGatewaysSurviveTheFailOverOfTheirHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		hosts := declaredHosts(t, s.network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020")
 		for i, m := range hosts {
@@ -168,7 +168,7 @@ func TestGatewaysSurviveTheFailOverOfTheirHost(t *testing.T) {
 }
 
 func TestAGatewayBesideABrokerNeedsNoCredentialsForARemoteNameServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		nodetest.Start(t, s.network, t.TempDir(), "roles=namesrv")
 		nodetest.Start(t, sourcedNetwork{s.network, "10.0.0.2"}, t.TempDir(), "roles=broker", "broker.namesrv=127.0.0.1:1,"+namesrvAddr, s.gateway(443))
@@ -178,7 +178,7 @@ func TestAGatewayBesideABrokerNeedsNoCredentialsForARemoteNameServer(t *testing.
 }
 
 func TestMovingAnUpstreamToAGatewayNeitherLosesNorRepeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newGatewaySite(t), t.TempDir()
 		s.startCore()
 		atCore := connect(t, client.Options{Network: s.network})
@@ -249,7 +249,7 @@ func addUserAt(t *testing.T, root *client.Client, addr, name, source string) {
 var authorization = []string{"access={authentication: true, authorization: true, admin: {user: root, password: secret}}"}
 
 func TestAccessRulesSeeTheEdgeBehindTheGateway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		core, root := s.startCore(authorization...), signedClient(t, s.network, namesrvAddr, "root", "secret")
 		addUserAt(t, root, core.Addr(node.Broker), "shop", shopIP)
@@ -278,7 +278,7 @@ func TestAnIdleEdgeIsQuietThroughTheGateway(t *testing.T) {
 }
 
 func wantIdleBytesPerDay(t *testing.T, limit int64, keys ...string) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		core := s.startCore(authorization...)
 		must(t, admin.CreateTopic(t.Context(), signedClient(t, s.network, namesrvAddr, "root", "secret"), core.Addr(node.Broker), oneQueue("orders")))
@@ -296,7 +296,7 @@ func wantIdleBytesPerDay(t *testing.T, limit int64, keys ...string) {
 }
 
 func TestOnlyASuperUserDeclaresAClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		broker := s.startCore(authorization...).Addr(node.Broker)
 		root := signedClient(t, s.network, namesrvAddr, "root", "secret")

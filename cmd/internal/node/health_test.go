@@ -58,7 +58,7 @@ func startEdgeAs(t *testing.T, network *memnet.Network, user, password string) *
 }
 
 func TestAnIdleEdgeIsOKOnlyWhileItsUpstreamAcceptsIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		edge := startEdgeAs(t, network, "edge", "secret")
 		expectProblems(t, edge, 0, "upstream-offline", "refused")
@@ -77,7 +77,7 @@ func TestAnIdleEdgeIsOKOnlyWhileItsUpstreamAcceptsIt(t *testing.T) {
 }
 
 func TestARejectedEdgeReportIsAProblem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		core := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker", withRules)
 		addr := core.Addr(node.Broker)
@@ -99,7 +99,7 @@ func TestARejectedEdgeReportIsAProblem(t *testing.T) {
 
 func TestAnUpstreamNeedsAReachableBroker(t *testing.T) {
 	for setting, reason := range map[string]string{"roles=namesrv": "no master broker", "broker.advertise=127.0.0.1:9": "broker 127.0.0.1:9"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			network := memnet.New()
 			nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker", setting)
 			expectProblems(t, nodetest.Start(t, network, t.TempDir(), "roles=sidecar"), time.Second, "upstream-offline", reason)
@@ -124,19 +124,19 @@ func TestAnIdleEdgeChecksItsNATSServer(t *testing.T) {
 }
 
 func TestABrokerIsOKOnlyWhileItsNameServerAcceptsIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		broker := nodetest.Start(t, network, t.TempDir(), "roles=broker", withRules)
 		expectProblems(t, broker, 0, "namesrv-unreachable", namesrvAddr)
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv", withRules)
 		expectProblems(t, broker, time.Second, "", "")
 	})
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv", withRules, "access.admin.password=other")
 		expectProblems(t, nodetest.Start(t, network, t.TempDir(), "roles=broker", withRules), time.Second, "namesrv-rejects", "the signature does not fit")
 	})
-	synctest.Test(t, func(t *testing.T) { // a changed password is no cause
+	fixture.Bubble(t, func(t *testing.T) { // a changed password is no cause
 		network := memnet.New()
 		core := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker", withRules)
 		expectProblems(t, core, 0, "", "")
@@ -152,14 +152,14 @@ func TestABrokerIsOKOnlyWhileItsNameServerAcceptsIt(t *testing.T) {
 
 func TestAListenersCertificateIsCheckedAsTimePasses(t *testing.T) {
 	var cert, key string
-	synctest.Test(t, func(*testing.T) {
+	fixture.Bubble(t, func(*testing.T) {
 		time.Sleep(2 * time.Hour)
 		cert, key = fixture.Certificate(t) // valid from the first to the third hour of any bubble
 	})
 	for roles, listener := range map[string]string{"namesrv": "namesrv.tls", "sidecar,broker,namesrv": "sidecar.inputs.http.tls"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			n := nodetest.Start(t, memnet.New(), t.TempDir(), "roles="+roles, fmt.Sprintf("%s={cert: %q, key: %q}", listener, cert, key))
-			expectProblems(t, n, time.Second, "certificate-invalid", "not valid before 2000-01-01T01:00:00Z")
+			expectProblems(t, n, time.Second, "certificate-invalid", "not valid before 2056-01-01T01:00:00Z")
 			if n.Sidecar() != nil {
 				if r := n.Sidecar().Status(); len(r.Health) != 1 {
 					t.Errorf("the HTTP input reports %q", r.Problems)
@@ -167,14 +167,14 @@ func TestAListenersCertificateIsCheckedAsTimePasses(t *testing.T) {
 				return
 			}
 			expectProblems(t, n, 159*time.Minute, "", "")
-			expectProblems(t, n, 2*time.Minute, "certificate-expiring", "expires at 2000-01-01T03:00:00Z")
+			expectProblems(t, n, 2*time.Minute, "certificate-expiring", "expires at 2056-01-01T03:00:00Z")
 			expectProblems(t, n, 20*time.Minute, "certificate-invalid", "expired at")
 		})
 	}
 }
 
 func TestFilesThatWouldFailAStartAreProblems(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		cert, key := fixture.Certificate(t)
 		o := nodetest.Options(memnet.New(), t.TempDir(), "roles=namesrv", fmt.Sprintf("namesrv.tls={cert: %q, key: %q}", cert, key))
 		o.Loader.File = filepath.Join(t.TempDir(), "sluice.yaml")
@@ -194,7 +194,7 @@ func TestFilesThatWouldFailAStartAreProblems(t *testing.T) {
 }
 
 func TestMissingSecretIsListedBesideARejectedFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		secret := filepath.Join(t.TempDir(), "secret")
 		fixture.WriteFile(t, secret, "a-long-password")
 		o := nodetest.Options(memnet.New(), t.TempDir(), "roles=namesrv")
@@ -223,7 +223,7 @@ func garble(t *testing.T, path string) {
 
 func TestALostStateFileIsAProblemUntilItIsDismissed(t *testing.T) {
 	for _, role := range []string{"broker", "sidecar"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			const file = "config/consumerOffset.json"
 			network, dir := memnet.New(), t.TempDir()
 			nodetest.Start(t, network, dir).Stop()
@@ -243,7 +243,7 @@ func TestALostStateFileIsAProblemUntilItIsDismissed(t *testing.T) {
 
 func TestALostStoreOrNameServerFileIsAProblem(t *testing.T) {
 	for _, lost := range []string{"broker", "sidecar", "namesrv/access.json"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			network, dir, settings := memnet.New(), t.TempDir(), []string{"roles=namesrv", withRules}
 			if !strings.HasPrefix(lost, "namesrv") {
 				settings = nil
@@ -278,7 +278,7 @@ func TestASlaveReportsTheLossesOfItsStore(t *testing.T) {
 }
 
 func TestAKeyThatNeedsARestartGetsNoAdviceToReload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		o := nodetest.Options(memnet.New(), t.TempDir(), "roles=namesrv")
 		o.Loader.File = filepath.Join(t.TempDir(), "sluice.yaml")
 		fixture.WriteFile(t, o.Loader.File, "log: {level: info}\n")
@@ -293,7 +293,7 @@ func TestAKeyThatNeedsARestartGetsNoAdviceToReload(t *testing.T) {
 }
 
 func TestTheStatusTellsAUsersDataFromTheSystems(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		n := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
 		c := signedClient(t, network, n.Addr(node.Broker), "", "")

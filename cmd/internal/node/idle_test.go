@@ -2,16 +2,16 @@ package node_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestHousekeepingOfAnIdleNodeSlowsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		n := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker,sidecar", shortBackoff)
 		post(t, network, n, "1")

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
@@ -56,7 +56,7 @@ func (c burstConn) Write(p []byte) (int, error) {
 }
 
 func TestATickIsOneWriteEachWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const queues = 4
 		network := &burstNetwork{Network: memnet.New()}
 		nodetest.Start(t, network.Network, t.TempDir(), "roles=namesrv,broker")

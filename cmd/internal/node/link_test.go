@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -25,7 +24,7 @@ func upstreamOf(edge *nodetest.Node) lanes.UpstreamStatus {
 
 // The name server accepts everything, as Apache's does.
 func TestRejectedLoginsSlowDownUntilAReload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		cert, key := fixture.Certificate(t)
 		pair := fmt.Sprintf("tls={cert: %q, key: %q}", cert, key)
@@ -55,7 +54,7 @@ func TestRejectedLoginsSlowDownUntilAReload(t *testing.T) {
 }
 
 func TestAnIdleEdgeSlowsDownAfterCertificateErrors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		cert, key := fixture.Certificate(t)
 		other, _ := fixture.Certificate(t)
@@ -69,7 +68,7 @@ func TestAnIdleEdgeSlowsDownAfterCertificateErrors(t *testing.T) {
 }
 
 func TestADownlinkUsesUpTheBudgetAndStopsTheLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const budget, messages = 200 << 10, 400
 		network, dir := memnet.New(), t.TempDir()
 		core, atCore := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker"), connect(t, client.Options{Network: network})
@@ -108,7 +107,7 @@ func TestADownlinkUsesUpTheBudgetAndStopsTheLink(t *testing.T) {
 }
 
 func TestALoopbackAddressFromARemoteCoreIsNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		site := memnet.NewSite(time.Millisecond)
 		there, here := site.Boot(netip.MustParseAddr("10.0.0.2")), site.Boot(netip.MustParseAddr("10.0.0.1"))
 		nodetest.Start(t, there, t.TempDir(), "roles=namesrv,broker", "namesrv.listen=10.0.0.2:9876",

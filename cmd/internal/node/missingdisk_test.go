@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/node"
@@ -35,7 +34,7 @@ var withoutToken = []string{
 }
 
 func TestJoinedEdgeNeedsNoToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir, file := newSecuredSite(t), t.TempDir(), filepath.Join(t.TempDir(), "token")
 		s.runCore()
 		fixture.WriteFile(t, file, " “"+s.token("a").Text()+"”\r\n")
@@ -68,7 +67,7 @@ func TestJoinedEdgeNeedsNoToken(t *testing.T) {
 }
 
 func TestEdgeWithoutIdentityAndTokenDoesNotStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		for _, keys := range withoutToken {
 			o := s.withUpstream(dir, keys)
@@ -84,7 +83,7 @@ func TestEdgeWithoutIdentityAndTokenDoesNotStart(t *testing.T) {
 }
 
 func TestDamagedIdentityIsNoMissingDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		s.runCore()
 		edge := s.runEdge(dir, s.token("a"))
@@ -111,7 +110,7 @@ func TestDamagedIdentityIsNoMissingDisk(t *testing.T) {
 
 // A reload with a health window reads the edge's problems while it holds the reloader's lock.
 func TestJoinedEdgeReloadsWithAHealthWindow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
 		keys := "token: " + s.token("a").Text()

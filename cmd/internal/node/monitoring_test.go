@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -92,7 +91,7 @@ func TestPromtoolAcceptsRulesAndDashboard(t *testing.T) {
 // scrapeFleet returns the metrics of an edge with a backlog and a dead letter, and of its core after it has
 // stopped and after it has gone quiet.
 func scrapeFleet(t *testing.T) (scrapes []string) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
 		nodetest.Start(t, network, dir, "roles=namesrv,broker").Stop()
 		const stopped = `{"rollouts": [{"version": "1-abcd", "edges": ["*"], "stop": {"edge": "lossy"}}]}`

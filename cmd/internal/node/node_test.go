@@ -93,7 +93,7 @@ func TestEveryPartitionOfRolesForwards(t *testing.T) {
 		"namesrv,broker,sidecar", "namesrv,broker sidecar", "namesrv broker,sidecar", "broker namesrv,sidecar", "namesrv broker sidecar",
 	} {
 		t.Run(partition, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				network, dir := memnet.New(), t.TempDir()
 				var last *nodetest.Node
 				for roles := range strings.FieldsSeq(partition) {
@@ -122,7 +122,7 @@ func TestEveryPartitionOfRolesForwards(t *testing.T) {
 }
 
 func TestEdgeForwardsExactlyOnceAcrossRestarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, coreDir, edgeDir := memnet.New(), t.TempDir(), t.TempDir()
 		core := nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
 		edge := nodetest.Start(t, network, edgeDir, "roles=sidecar", shortBackoff)
@@ -148,7 +148,7 @@ func TestEdgeForwardsExactlyOnceAcrossRestarts(t *testing.T) {
 }
 
 func TestReloadAppliesAllChangesOrNone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
 		o := nodetest.Options(network, t.TempDir(), "roles=sidecar", shortBackoff)
@@ -181,7 +181,7 @@ func TestReloadAppliesAllChangesOrNone(t *testing.T) {
 
 // The bubble fails the test if a goroutine is left. A port or a lock that is left fails a later Open.
 func TestFailedOpenReleasesEverything(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
 		o := nodetest.Options(network, dir, "sidecar.inputs.mqtt.listen=127.0.0.1:1883")
 		o.Pprof = netip.MustParseAddrPort("127.0.0.1:6060")
@@ -227,7 +227,7 @@ func TestInvalidConfigurationIsAConfigError(t *testing.T) {
 }
 
 func TestVIPChannelLeavesADoorItsPort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		post(t, network, nodetest.Start(t, network, t.TempDir(), "sidecar.inputs.http.listen=127.0.0.1:10909"), "hello")
 	})

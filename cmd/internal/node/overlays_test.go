@@ -2,14 +2,14 @@ package node_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestBothHostsOfAPairHaveTheOverlay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		p.start(upstreamKey+"token="+p.newToken("site", 1).Text(), "sidecar.remote=manage", "reload.window=5s")
 		master, _ := p.roles()

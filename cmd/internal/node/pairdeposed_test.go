@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -14,13 +13,14 @@ import (
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 )
 
 func TestDeposedMasterIsNoCloneAndNoRollback(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p, site := &securedPair{securedSite: newSecuredSite(t)}, memnet.NewSite(time.Millisecond)
 		ip := netip.MustParseAddr("127.0.0.1")
 		core, ips := site.Boot(ip), map[*member]netip.Addr{}
@@ -65,7 +65,7 @@ func TestDeposedMasterIsNoCloneAndNoRollback(t *testing.T) {
 }
 
 func TestSuccessorIsNoCloneAtABrokerThatStopsWhileItProbes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p, site := &securedPair{securedSite: newSecuredSite(t)}, memnet.NewSite(time.Millisecond)
 		ip := netip.MustParseAddr("127.0.0.1")
 		core := site.Boot(ip)

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/agent"
@@ -106,7 +105,7 @@ func (p *securedPair) expectSteady() {
 func TestPairForwardsAfterBothDisksAreLostInTurn(t *testing.T) {
 	for _, accident := range []string{"used token", "deleted token", "another token", "restored"} {
 		t.Run(accident, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				p, file := newSecuredPair(t), filepath.Join(t.TempDir(), "token")
 				token := p.newToken("site", 1)
 				fixture.WriteFile(t, file, token.Text())
@@ -147,7 +146,7 @@ func TestPairForwardsAfterBothDisksAreLostInTurn(t *testing.T) {
 }
 
 func TestEmptyHostWithTheDefaultUpstreamRestartsAsJoined(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		token := upstreamKey + "token=" + p.newToken("site", 1).Text()
 		for _, h := range p.hosts {
@@ -184,7 +183,7 @@ func (p *securedPair) outdateBackup(h *member, backup string) {
 
 func TestPairWithoutIdentityWaitsForAJoinOnEitherHost(t *testing.T) {
 	for _, onSlave := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			p := newSecuredPair(t)
 			p.start(pairURL)
 			time.Sleep(20 * time.Second)
@@ -207,7 +206,7 @@ func TestPairWithoutIdentityWaitsForAJoinOnEitherHost(t *testing.T) {
 }
 
 func TestRevokedPairKeepsItsMasterUntilItsSlaveHasJoined(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		token := p.newToken("site", 2)
 		p.join(p.hosts[0], token)
@@ -229,7 +228,7 @@ func TestRevokedPairKeepsItsMasterUntilItsSlaveHasJoined(t *testing.T) {
 }
 
 func TestPairsSpareEnrollmentDoesNotHoldUpARetirement(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		token := p.newToken("site", 2)
 		p.join(p.hosts[0], token)
@@ -255,7 +254,7 @@ func TestPairsSpareEnrollmentDoesNotHoldUpARetirement(t *testing.T) {
 }
 
 func TestSidecarStaysJoinedAsPairAndAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		token := upstreamKey + "token=" + p.newToken("", 1).Text()
 		alone := func(h *member) {
@@ -276,7 +275,7 @@ func TestSidecarStaysJoinedAsPairAndAlone(t *testing.T) {
 }
 
 func TestHostWithAWrongPasswordGivesWay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		p.start(upstreamKey+"access_key=admin", upstreamKey+"secret_key=secret")
 		good, bad := p.roles()

@@ -40,7 +40,7 @@ func javaSend(body string) *protocol.Command {
 }
 
 func TestFormerMasterRelaysSendsInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv")
 		p := newPair(t, network, "broker").start()
@@ -88,7 +88,7 @@ func TestFormerMasterRelaysSendsInOrder(t *testing.T) {
 }
 
 func TestFormerSidecarMasterRelaysUntilRoutesAreRefreshed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		p := newPair(t, network, "sidecar").start()
 		for i := range 2 {
@@ -122,7 +122,7 @@ func TestFormerSidecarMasterRelaysUntilRoutesAreRefreshed(t *testing.T) {
 }
 
 func TestRelayedClientHasItsOwnRights(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, secret := memnet.New(), filepath.Join(t.TempDir(), "peer.key")
 		fixture.WriteFile(t, secret, strings.Repeat("s", 32))
 		p := newPair(t, network, "broker", "broker.namesrv=[]",

@@ -88,7 +88,7 @@ func acceptsPlainText(t *testing.T, network *memnet.Network, address string) boo
 }
 
 func TestListenersAcceptOnlyCertificatesFromTheClientCA(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, ca := memnet.New(), newAuthority(t, "ca")
 		section := tlsKeys(fixture.Issue(t, ca, x509.Certificate{}), "client_ca: "+ca.Cert)
 		settings := []string{
@@ -126,7 +126,7 @@ func TestListenersAcceptOnlyCertificatesFromTheClientCA(t *testing.T) {
 
 func TestRocketMQPortsRejectPlainTextIfRequired(t *testing.T) {
 	for _, required := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			network, section := memnet.New(), tlsKeys(*newAuthority(t, "own"), fmt.Sprint("required: ", required))
 			n := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker,sidecar,controller", "controller.peer_listen=127.0.0.1:0",
 				"namesrv.tls="+section, "broker.tls="+section, "controller.tls="+section, "sidecar.inputs.rocketmq.tls="+section)
@@ -144,7 +144,7 @@ func TestRocketMQPortsRejectPlainTextIfRequired(t *testing.T) {
 }
 
 func TestProbesNeedNoClientCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, ca := memnet.New(), newAuthority(t, "ca")
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv", adminListen, "admin.tls="+tlsKeys(*newAuthority(t, "own"), "client_ca: "+ca.Cert))
 		get := func(files *fixture.Issued, path string) string {
@@ -175,7 +175,7 @@ func TestProbesNeedNoClientCertificate(t *testing.T) {
 // The certificate is like a public one: for servers only, without an IP address, and not from the clients' authority.
 func TestANodeReachesItsOwnListeners(t *testing.T) {
 	for _, listeners := range []string{"namesrv broker", "namesrv", "broker"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s := newGatewaySite(t)
 			own := fixture.Issue(t, newAuthority(t, "public"), x509.Certificate{DNSNames: []string{"core.example.com"}, ExtKeyUsage: forServers})
 			settings := []string{s.gateway(443)}
@@ -198,7 +198,7 @@ func TestANodeReachesItsOwnListeners(t *testing.T) {
 }
 
 func TestABrokerVerifiesNameServersOnOtherHosts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		ca := newAuthority(t, "ca")
 		issue := func(from *fixture.Issued, addresses []net.IP) fixture.Issued {
 			return fixture.Issue(t, from, x509.Certificate{IPAddresses: addresses})
@@ -225,7 +225,7 @@ func TestABrokerVerifiesNameServersOnOtherHosts(t *testing.T) {
 
 func TestFormerMastersRelayClientsThatNeedCertificates(t *testing.T) {
 	for store, listener := range map[string]node.ListenerName{"broker": node.Broker, "sidecar": node.SidecarRocketMQ} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			network, ca := memnet.New(), newAuthority(t, "ca")
 			section := tlsKeys(*newAuthority(t, "own"), "client_ca: "+ca.Cert)
 			nodetest.Start(t, network, t.TempDir(), "roles=namesrv", "namesrv.tls="+section)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
@@ -71,7 +72,7 @@ func TestOpenAndRunLeaveTheProcessAlone(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", filepath.Join(t.TempDir(), "missing")) // a notification would log a warning
 	t.Setenv("LISTEN_FDS", "0")                                      // taking systemd's sockets would unset it
 	t.Setenv("SLUICE_BROKER_NAME", "from-environment")
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		limit := debug.SetMemoryLimit(-1)
 		n := nodetest.Start(t, memnet.New(), t.TempDir())
 		synctest.Wait()

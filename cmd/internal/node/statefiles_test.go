@@ -5,16 +5,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestVanishedStoreIsAProblemOfItsRoleInASharedDataDirectory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, data := memnet.New(), t.TempDir()
 		start := func() (core, edge *nodetest.Node) {
 			return nodetest.Start(t, network, data, "roles=namesrv,broker"), nodetest.Start(t, network, data, "roles=sidecar")

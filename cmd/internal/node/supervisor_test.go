@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A journal records the events of tasks, in order.
@@ -44,7 +46,7 @@ func newSupervisor(stores, roles []task) *supervisor {
 }
 
 func TestStoresOutliveRoles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var j journal
 		p := newSupervisor([]task{j.slowToStop("store", time.Second)}, []task{j.slowToStop("role", 3*time.Second)})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -75,7 +77,7 @@ func TestAFailingPartEndsTheOthers(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				var j journal
 				err := newSupervisor(tt.stores(&j), tt.roles(&j)).run(t.Context(), 10*time.Second)
 				if err == nil || err.Error() != tt.want {
@@ -87,7 +89,7 @@ func TestAFailingPartEndsTheOthers(t *testing.T) {
 }
 
 func TestStopIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var j journal
 		p := newSupervisor(nil, []task{j.slowToStop("role", time.Hour)})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -5,8 +5,9 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // fakeSystemd returns a notifier, and a channel that fires if word is not sent for the length of limit.
@@ -20,7 +21,7 @@ func fakeSystemd(word string, limit time.Duration) (notifier, <-chan time.Time) 
 }
 
 func TestALongRecoveryIsNotKilled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		n, killed := fakeSystemd("EXTEND_TIMEOUT_USEC=30000000", 30*time.Second)
 		defer n.extendStartTimeout()()
 		select {
@@ -32,7 +33,7 @@ func TestALongRecoveryIsNotKilled(t *testing.T) {
 }
 
 func TestTheWatchdogIsFedOnlyWhileThereIsProgress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		n, killed := fakeSystemd("WATCHDOG=1", 2*time.Minute)
 		stuck := time.Now().Add(time.Hour)
 		go n.reportHealth(t.Context(), func() error {

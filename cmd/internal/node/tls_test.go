@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
@@ -30,7 +29,7 @@ func forwardOverTLS(t *testing.T, cert, key string) {
 }
 
 func TestTLSFromFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		cert, key := fixture.Certificate(t)
 		forwardOverTLS(t, cert, key)
 	})
@@ -39,7 +38,7 @@ func TestTLSFromFiles(t *testing.T) {
 func TestTLSFromFilesSavedOnWindows(t *testing.T) {
 	for _, encoding := range slices.Sorted(maps.Keys(fixture.WindowsEncodings(""))) {
 		t.Run(encoding, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				cert, key := fixture.Certificate(t)
 				for _, file := range []string{cert, key} {
 					text, err := os.ReadFile(file)

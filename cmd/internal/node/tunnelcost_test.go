@@ -3,13 +3,14 @@ package node_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // The body would shrink on its own, but far less than in the tunnel's context.
 func TestASingleReadingIsCompressedByItsTunnel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const count = 100
 		s := newGatewaySite(t)
 		s.startCore()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -44,7 +45,7 @@ func sendAt(t *testing.T, network sockets.Network, address string) error {
 
 func TestSidecarVIPPort(t *testing.T) {
 	run := func(name string, test func(*testing.T, *memnet.Network)) {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, memnet.New()) }) })
+		t.Run(name, func(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { test(t, memnet.New()) }) })
 	}
 	run("forwards what it receives", func(t *testing.T, network *memnet.Network) {
 		nodetest.Start(t, network, t.TempDir())
@@ -83,7 +84,7 @@ func TestSidecarVIPPort(t *testing.T) {
 }
 
 func TestVIPPortFollowsTheMaster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		p := newPair(t, network, "sidecar")
 		p.master.set("sidecar.inputs.rocketmq.listen=127.0.0.1:9800")

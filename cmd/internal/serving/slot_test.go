@@ -4,10 +4,12 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestAPartOutlivesItsRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var slot Slot[int]
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
@@ -30,7 +32,7 @@ func TestAPartOutlivesItsRequests(t *testing.T) {
 }
 
 func TestOnlyInspectSeesAPartThatStops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		slot := Slot[string]{Fallback: "standby"}
 		expect := func(loaded, inspected string, usable bool) {
 			t.Helper()

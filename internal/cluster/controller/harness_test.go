@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/election"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
@@ -39,7 +39,7 @@ type host struct {
 // simulate runs test with n configured controllers, named a, b and so on, that have not started.
 func simulate(t *testing.T, n int, test func(*testbed)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		b := &testbed{t: t, network: memnet.New(), isolated: map[string]bool{}}
 		var peers []Peer
 		for i := range n {

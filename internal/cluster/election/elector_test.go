@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -32,7 +33,7 @@ type site struct {
 
 func withSite(t *testing.T, test func(*site)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := &site{t: t, network: memnet.New()}
 		s.Elector = NewElector(Options{
 			Table: &s.table, Timeout: 3 * time.Second, Cluster: func() (int, bool) { return 1, !s.follower.Load() },

@@ -13,7 +13,6 @@ import (
 func withClocks(t *testing.T, test func(a *arbiter, h []*host, misset func(*host))) {
 	for _, ahead := range []time.Duration{2 * time.Minute, -2 * time.Minute} {
 		withElectedGroup(t, 3, 2, func(a *arbiter, g *group, h []*host) {
-			time.Sleep(ahead.Abs()) // earlier dates count as unset
 			clocks := map[*host]*hostclock.Host{}
 			for _, host := range h {
 				clocks[host] = new(hostclock.Host)
@@ -80,7 +79,7 @@ func TestSettingAllClocksKeepsTheMaster(t *testing.T) {
 }
 
 func TestWhoseClockIsWrong(t *testing.T) {
-	const unset = -50 * 365 * 24
+	const unset = -86 * 365 * 24
 	for name, c := range map[string]struct {
 		own                   time.Duration // hours ahead, as are the others
 		replicas, controllers []time.Duration

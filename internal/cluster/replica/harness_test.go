@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -64,7 +65,7 @@ func (b *logBuffer) String() string {
 // withGroup runs a test with n stopped hosts. The first is configured as master.
 func withGroup(t *testing.T, n, minInSync int, test func(g *group, hosts []*host)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		g := &group{
 			t: t, network: memnet.New(), rng: rand.New(rand.NewPCG(1, 2)), log: new(logBuffer),
 			isolated: map[*host]bool{}, blocked: map[route]bool{}, healed: make(chan struct{}),

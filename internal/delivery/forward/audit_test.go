@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -79,7 +79,7 @@ func (a *audited) requireLost(t *testing.T, from, to int64) {
 }
 
 func TestAuditReadsEachCursorOncePerRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a := startAudited(t, func(*audited, Source) {})
 		a.restart(10)
 		time.Sleep(3 * AuditInterval)
@@ -96,7 +96,7 @@ func TestAuditReadsEachCursorOncePerRestart(t *testing.T) {
 }
 
 func TestAuditBacksOffUntilTheServerIsBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a := startAudited(t, func(*audited, Source) {})
 		a.down.Store(true)
 		a.restart(7)
@@ -112,7 +112,7 @@ func TestAuditBacksOffUntilTheServerIsBack(t *testing.T) {
 }
 
 func TestAuditThatBreaksItsConnectionDoesNotSpin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a := startAudited(t, func(a *audited, _ Source) { a.AuditNow() })
 		a.down.Store(true)
 		a.restart(10)
@@ -124,7 +124,7 @@ func TestAuditThatBreaksItsConnectionDoesNotSpin(t *testing.T) {
 }
 
 func TestAuditDiscardsACursorOfAnEarlierEpoch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a := startAudited(t, func(a *audited, source Source) { a.ledger.Replay(source, 0) })
 		a.restart(10)
 		time.Sleep(3 * AuditInterval)
@@ -137,7 +137,7 @@ func TestAuditDiscardsACursorOfAnEarlierEpoch(t *testing.T) {
 }
 
 func TestBatchWaitsForTheReadOfItsCursor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		reading := make(chan Source, auditedSources)
 		a := startAudited(t, func(_ *audited, source Source) { reading <- source })
 		a.restart(7)

@@ -2,8 +2,9 @@ package forward
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestAnAuditRenewsOnlyTheTicketOfAnUnmovedCursor(t *testing.T) {
@@ -14,7 +15,7 @@ func TestAnAuditRenewsOnlyTheTicketOfAnUnmovedCursor(t *testing.T) {
 		{ticket: 5, next: 12},
 		{ticket: 5, next: 10, fingerprint: 3},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			a := startAudited(t, func(*audited, Source) {})
 			st := a.ledger.State(Source{}, 0)
 			st.lock()

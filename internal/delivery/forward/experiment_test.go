@@ -3,9 +3,9 @@ package forward
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -39,7 +39,7 @@ func (g *gate) Send() (int, error) {
 }
 
 func TestWithoutProbesOneWitnessBlamesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		g := new(gate)
 		core := New(g, nil)
 		core.UseSettings("gate")
@@ -63,7 +63,7 @@ func TestWithoutProbesOneWitnessBlamesNothing(t *testing.T) {
 
 // The outage ends with a message that has failed and then passes, so its code is distrusted.
 func TestOutageDoesNotProlongTheReplayOfADeadLetter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		g := &gate{vague: true}
 		core := New(g, nil)
 		core.UseSettings("gate")

@@ -2,12 +2,13 @@ package forward
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestWindowRecoversWhenTheRoundTripGrows(t *testing.T) {
-	synctest.Test(t, testLongerRoundTrip)
+	fixture.Bubble(t, testLongerRoundTrip)
 }
 
 func testLongerRoundTrip(t *testing.T) {
@@ -27,7 +28,7 @@ func testLongerRoundTrip(t *testing.T) {
 }
 
 func TestWindowDoesNotTakeItsOwnQueueForALongerPath(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var w Window
 		w.Update(300, 300, 700*time.Millisecond)
 		for range 4 {

@@ -11,13 +11,13 @@ import (
 	"runtime"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/gorilla/websocket"
 
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -138,7 +138,7 @@ func TestAReadingAndItsAcknowledgementTake32Bytes(t *testing.T) {
 }
 
 func TestOnlyAnEdgeThatOffersDeltaBlocksUsesThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		cost := func(offered ...string) int64 {
 			conn, before := s.tunnelWith(gatewayURL, offered...), s.gateway.Stats().ReceivedBytes
@@ -186,7 +186,7 @@ func echoed(t *testing.T, conn net.Conn, req *protocol.Command) {
 }
 
 func TestASigningEdgeGainsOnlyIfItOffersCompression(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		gateway, signer := s.secure()
 		cost := func(offered ...string) int64 {
@@ -205,7 +205,7 @@ func TestASigningEdgeGainsOnlyIfItOffersCompression(t *testing.T) {
 }
 
 func TestNothingIsCompressedBeforeTheLogin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		s.secure()
 		conn := s.tunnelWith(securedURL, compressedSubprotocol, subprotocol)
@@ -220,7 +220,7 @@ func TestNothingIsCompressedBeforeTheLogin(t *testing.T) {
 }
 
 func TestAMeterCountsCompressedBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, meter := newSite(t), link.NewMeter(time.Minute)
 		urls, err := ParseURLs(gatewayURL)
 		must(t, err)
@@ -259,7 +259,7 @@ func (c *stutteringConn) Read(p []byte) (int, error) {
 }
 
 func TestATimeoutWithinAMessageLosesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		conn := newSite(t).tunnelWith(gatewayURL, compressedSubprotocol, subprotocol)
 		socketOf(conn.stream.WS).(*pausingSocket).Conn = &stutteringConn{Conn: conn.Conn}
 		_, err := conn.Write(reading(0).AppendTo(nil))

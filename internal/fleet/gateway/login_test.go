@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -75,7 +76,7 @@ func TestStrangersAreBoundedAndCrowdOutNoEdgeAtTheirAddress(t *testing.T) {
 		"large frame at the broker": {port(brokerAddr), large},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := newSite(t)
 				gateway, signer := s.secure()
 				var closed, open atomic.Int64

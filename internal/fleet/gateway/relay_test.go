@@ -48,7 +48,7 @@ type tableServer struct {
 }
 
 func tableTest(t *testing.T, test func(*testing.T, *tableCluster)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := &tableCluster{t: t, network: memnet.New(), groups: map[string]protocol.BrokerData{}}
 		c.client = remoting.NewClient(remoting.ClientOptions{Network: c.network, Signer: superUser})
 		start(t, c.client.Run)

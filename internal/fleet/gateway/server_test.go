@@ -16,13 +16,14 @@ import (
 
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
 )
 
 func TestOnlyRegisteredBrokersAreReached(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const slave = "127.0.0.1:10921"
 		s := newSite(t)
 		s.serve(slave, remoting.Table{})
@@ -67,7 +68,7 @@ func (s *site) respond(address, response string) {
 }
 
 func TestErrorsNameTheirCause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		s.startGateway("127.0.0.1:80", nil)
 		for port, response := range map[int]string{
@@ -96,7 +97,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 }
 
 func TestOtherRequestsAreRejected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		s.startGateway("127.0.0.1:80", nil)
 		const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
@@ -121,7 +122,7 @@ func TestOtherRequestsAreRejected(t *testing.T) {
 }
 
 func TestTunnelsAndHandshakesAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		s.gateway.mu.Lock()
 		s.gateway.limit = 1
@@ -145,7 +146,7 @@ func TestTunnelsAndHandshakesAreBounded(t *testing.T) {
 }
 
 func TestABrokerIsReachedThroughAnyWorkingGateway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		s.respond("127.0.0.1:1", "")
 		edge := s.edge("wss://core.example.com:1, wss://core.example.com:2, tls://core.example.com")
@@ -163,7 +164,7 @@ func TestABrokerIsReachedThroughAnyWorkingGateway(t *testing.T) {
 }
 
 func TestLaterTunnelsResumeTheSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		var resumed atomic.Int64
 		s.roots.VerifyConnection = func(state tls.ConnectionState) error {
@@ -183,7 +184,7 @@ func TestLaterTunnelsResumeTheSession(t *testing.T) {
 }
 
 func TestATunnelAvoidsAFrozenNameServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const frozen = "127.0.0.1:1"
 		s := newSite(t)
 		s.respond(frozen, "")

@@ -20,11 +20,12 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 func TestFramesOfAllSizesPassUnchanged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		c := s.client(s.edge(gatewayURL))
 		var calls sync.WaitGroup
@@ -47,7 +48,7 @@ func TestFramesOfAllSizesPassUnchanged(t *testing.T) {
 }
 
 func TestRequestsOfServersAndOperatorsAreDenied(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		c := s.client(s.edge(gatewayURL))
 		for code, want := range map[protocol.RequestCode]protocol.ResponseCode{
@@ -71,7 +72,7 @@ func TestRequestsOfServersAndOperatorsAreDenied(t *testing.T) {
 }
 
 func TestAClientOnTheGatewaysHostIsNotLocal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		s.startGateway("127.0.0.1:80", nil)
 		urls, err := ParseURLs("ws://localhost")
@@ -88,7 +89,7 @@ func TestAClientOnTheGatewaysHostIsNotLocal(t *testing.T) {
 }
 
 func TestAnIdleTunnelCostsNothingAndSurvivesReadDeadlines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		conn, err := s.edge(gatewayURL).Dial(t.Context(), brokerAddr)
 		must(t, err)
@@ -118,7 +119,7 @@ func TestAnIdleTunnelCostsNothingAndSurvivesReadDeadlines(t *testing.T) {
 }
 
 func TestAWriteToAStalledTunnelEndsAtItsDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		hung, err := s.network.Listen("127.0.0.1:1")
 		must(t, err)
@@ -144,7 +145,7 @@ func TestAMalformedOrUnfinishedHeaderClosesTheTunnel(t *testing.T) {
 		"no JSON": frame(6, 2, "]["), "unfinished large header": frame(1<<20, maxHeader, "{"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := newSite(t)
 				conn, err := s.edge(gatewayURL).Dial(t.Context(), brokerAddr)
 				must(t, err)
@@ -195,7 +196,7 @@ type socketConn struct {
 func (c socketConn) SyscallConn() (syscall.RawConn, error) { return c.raw, nil }
 
 func TestATunnelExposesItsSocketAndBuffersNoWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		edge, raw := s.edge(gatewayURL), new(struct{ syscall.RawConn })
 		socket, err := edge.Network.Dial(t.Context(), edge.gateways[0].Address)

@@ -2,12 +2,13 @@ package link
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestAllowanceFollowsTheServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a := NewAllowance[string](timeout)
 		want := func(sender string, seconds time.Duration) {
 			t.Helper()
@@ -40,7 +41,7 @@ func TestOnlyAReceivedRequestGetsMoreTime(t *testing.T) {
 		received       int
 		open, exceeded time.Duration
 	}{{size, time.Minute, time.Minute}, {0, timeout, 0}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := NewMeter(timeout)
 			conn := peer(t, m, size, c.received)
 			m.Allow(time.Minute)

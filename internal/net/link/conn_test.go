@@ -6,8 +6,9 @@ import (
 	"net"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestCountsBytesOfASocket(t *testing.T) {
@@ -36,7 +37,7 @@ func TestCountsBytesOfASocket(t *testing.T) {
 }
 
 func TestCountsFailedAttemptsAndNotifies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.serve("10.0.0.1:1", greet)
 		l, signal := w.link(nil), make(chan struct{}, 1)
@@ -53,7 +54,7 @@ func TestCountsFailedAttemptsAndNotifies(t *testing.T) {
 }
 
 func TestStop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		l, cause := rejectingWorld(t), errors.New("no budget")
 		c, err := dial(l, "10.0.0.1:1")
 		must(t, err)
@@ -70,7 +71,7 @@ func TestStop(t *testing.T) {
 }
 
 func TestWritesToAClosedPeerFailOnceItsEndIsReadOrTheLoginIsOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.serve("10.0.0.1:1", func(net.Conn) {})
 		l := w.link(nil)

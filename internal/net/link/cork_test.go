@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A recordingConn keeps each write.
@@ -21,7 +23,7 @@ func (c *recordingConn) Write(p []byte) (int, error) {
 }
 
 func TestCorkJoinsSmallWritesInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		l, socket, large := New(Options{}), new(recordingConn), strings.Repeat("x", writeChunk)
 		c := NewMeter(timeout).Wrap(&conn{Conn: socket, link: l})
 		corked := func(parts ...string) {

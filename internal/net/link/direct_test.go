@@ -7,15 +7,15 @@ import (
 	"net"
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestReachesTheLastOfManyAddresses(t *testing.T) {
 	for dead, attempts := range map[int]int{6: 1, 60: 2} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			w := newWorld(t)
 			var ips []string
 			for i := range dead + 1 {
@@ -43,7 +43,7 @@ func TestAddressThatAcceptsAndFailsMovesBack(t *testing.T) {
 		"speaks and closes": func(c net.Conn) { _, _ = io.WriteString(c, "503") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				w := newWorld(t)
 				w.answer("10.0.0.1", "10.0.0.2")
 				w.serve("10.0.0.1:1", bad)
@@ -60,7 +60,7 @@ func TestAddressThatAcceptsAndFailsMovesBack(t *testing.T) {
 }
 
 func TestLastAddressesOutliveDNS(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.serve("10.0.0.1:1", greet)
 		w.serve("10.0.0.2:2", greet)
@@ -104,7 +104,7 @@ func TestInjectedNetworkGetsNamesAndNoProxy(t *testing.T) {
 
 func TestAdvertisedLoopback(t *testing.T) {
 	loopbacks := []string{"127.0.0.1:2", "127.0.1.1:2", "[::1]:2", "[::ffff:127.0.0.1]:2", "0.0.0.0:2", "[::]:2", ":2", "LocalHost.:2", "debian:2"}
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.serve("10.0.0.1:1", greet)
 		w.serve("127.0.0.1:1", greet)

@@ -6,9 +6,9 @@ import (
 	"io"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -42,7 +42,7 @@ func rejectingWorld(t *testing.T) *Link {
 
 func TestRejectedLoginsCostLittle(t *testing.T) {
 	for _, bytes := range []int{100, 6 << 10, 30 << 10} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			l := rejectingWorld(t)
 			last := failLogins(t, l, "10.0.0.1:1", bytes, 24*time.Hour)
 			if l.Bytes() > 500_000 || time.Since(last) > 6*time.Hour {
@@ -53,7 +53,7 @@ func TestRejectedLoginsCostLittle(t *testing.T) {
 }
 
 func TestBriefRejectionEndsSoon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		l := rejectingWorld(t)
 		for range 2 { // an accepted login resets the back-off
 			failLogins(t, l, "10.0.0.1:1", 6<<10, 20*time.Second)
@@ -66,7 +66,7 @@ func TestBriefRejectionEndsSoon(t *testing.T) {
 }
 
 func TestBackOffSparesServersThatWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const bad, good, names = "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"
 		l := rejectingWorld(t)
 		l.Accepted(good)
@@ -102,7 +102,7 @@ func (n oneAddress) Dial(ctx context.Context, _ string) (net.Conn, error) {
 }
 
 func TestBackOffKnowsTheServersBehindATunnel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.serve("10.0.0.1:1", greet)
 		l := New(Options{Network: w.edge, Tunnel: func(below sockets.Network) sockets.Network { return oneAddress{below} }})

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 const timeout = 10 * time.Second
@@ -37,7 +39,7 @@ func closedAfter(m *Meter) time.Duration {
 }
 
 func TestALargeRequestCrossesASlowLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const size = 4 << 20
 		m, began := NewMeter(timeout), time.Now()
 		c := peer(t, m, 64<<10, size)
@@ -50,7 +52,7 @@ func TestALargeRequestCrossesASlowLink(t *testing.T) {
 }
 
 func TestALinkThatStopsIsClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const size = 256 << 10
 		m, began := NewMeter(timeout), time.Now()
 		c := peer(t, m, 64<<10, size/2)
@@ -63,7 +65,7 @@ func TestALinkThatStopsIsClosed(t *testing.T) {
 }
 
 func TestNewRequestsDoNotHideASilentServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m, began := NewMeter(timeout), time.Now()
 		c := peer(t, m, 100, 1<<20)
 		for err := error(nil); err == nil; {
@@ -78,7 +80,7 @@ func TestNewRequestsDoNotHideASilentServer(t *testing.T) {
 }
 
 func TestResponsesAndIdlenessKeepAConnectionOpen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := NewMeter(timeout)
 		peer(t, m, 1, 0)
 		m.Begin(1)
@@ -97,7 +99,7 @@ func TestResponsesAndIdlenessKeepAConnectionOpen(t *testing.T) {
 }
 
 func TestARequestInAProxyGetsMoreTimeAfterEachStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const size = bytesPerTimeout
 		m := NewMeter(timeout)
 		for _, want := range []time.Duration{2 * timeout, 3 * timeout, 5 * timeout} {

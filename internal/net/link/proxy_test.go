@@ -13,8 +13,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // httpProxy leads core:1 to a server that greets. The greeting comes with the response.
@@ -91,7 +92,7 @@ func TestProxies(t *testing.T) {
 		{env: "HTTPS_PROXY=http://edge:1/s3cret@proxy", err: "percent-encoded"},
 	} {
 		t.Run(tt.env+" "+tt.target, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				w := newWorld(t)
 				server, roots := certificate(t, "proxy")
 				w.answer("10.0.0.8")

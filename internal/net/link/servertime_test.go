@@ -2,14 +2,14 @@ package link
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestOnlyAnotherHostConfirmsTheClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		for _, at := range []location{thisHost, otherHost} {
 			l, c := New(Options{Hosts: []string{"db"}}), clock.New(clock.Options{})
 			stop := l.ShareTime(c, "upstream db")

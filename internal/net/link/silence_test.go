@@ -5,8 +5,9 @@ import (
 	"io"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestPingsTakeATenthOfABudget(t *testing.T) {
@@ -47,7 +48,7 @@ func TestOnlyASilentConnectionIsClosed(t *testing.T) {
 		"its server responds elsewhere": {server, time.Minute},
 		"a large response arrives":      {"", 155 * time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			w := newWorld(t)
 			w.serve(server, greet)
 			w.serve(other, greet)

@@ -8,8 +8,9 @@ import (
 	"math/big"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // certificate returns the configuration of a server with a self-signed certificate, and a pool that trusts it.
@@ -27,7 +28,7 @@ func certificate(t *testing.T, name string) (*tls.Config, *x509.CertPool) {
 }
 
 func TestCertificateErrorsAndResumption(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		open, roots := certificate(t, "core")
 		mutual := open.Clone()
@@ -69,7 +70,7 @@ func TestCertificateErrorsAndResumption(t *testing.T) {
 
 // In TLS 1.3 the client's handshake ends before the server has seen its certificate.
 func TestAlertIsHeardIfTheServerClosesBeforeTheLogin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		mutual, roots := certificate(t, "core")
 		mutual.ClientAuth = tls.RequireAnyClientCert

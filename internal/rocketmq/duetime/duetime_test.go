@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -39,7 +39,7 @@ func remaining(d time.Duration) string {
 }
 
 func TestUnmarkedDelaysCountFromTheStoreTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		levels, before := message.DelayLevels{time.Second, time.Hour}, time.Now().Add(-20*time.Second)
 		for properties, want := range map[string]string{
 			"DELAY=1":                            "SLUICE_DELAY_LEVEL=1",
@@ -65,7 +65,7 @@ func TestUnmarkedDelaysCountFromTheStoreTime(t *testing.T) {
 }
 
 func TestFinishedDelayIsDueWhateverTheClockHasSaid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		for _, ahead := range []time.Duration{0, 8 * time.Hour} {
 			for _, properties := range []string{"DELAY=5", "TIMER_DELAY_SEC=9 TIMER_OUT_MS=1", remaining(time.Minute), at(ahead + time.Minute)} {
 				m := stored(time.Now().Add(ahead), properties)
@@ -79,8 +79,8 @@ func TestFinishedDelayIsDueWhateverTheClockHasSaid(t *testing.T) {
 }
 
 func TestMarkedDelayIgnoresClockSteps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, step := range []time.Duration{0, time.Hour, -time.Hour, 29 * 365 * 24 * time.Hour, -29 * 365 * 24 * time.Hour} {
+	fixture.Bubble(t, func(t *testing.T) {
+		for _, step := range []time.Duration{0, time.Hour, -time.Hour, 29 * 365 * 24 * time.Hour, -85 * 365 * 24 * time.Hour} {
 			m := stored(time.Now().Add(-step), at(time.Minute-step))
 			m.Properties = AppendMark(m.Properties, time.Now().Add(time.Minute))
 			time.Sleep(20*time.Second + time.Microsecond)
@@ -109,7 +109,7 @@ func TestReleasedMessageStaysDueAfterAStepBack(t *testing.T) {
 }
 
 func TestDelayFromAnotherBoot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		time.Sleep(time.Hour) // as a slave
 		for age, want := range map[time.Duration]string{
 			20 * time.Second: remaining(40 * time.Second),

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -13,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -35,7 +35,7 @@ type cluster struct {
 // run runs a test with a name server and a broker, unless settings have other roles.
 func run(t *testing.T, test func(*testing.T, *cluster), settings ...string) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		c := &cluster{t: t, network: memnet.New()}
 		c.node = c.start(append([]string{"roles=namesrv,broker", "grpc.listen=" + endpoint}, settings...)...)
 		c.Client = c.newClient()

@@ -9,13 +9,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -97,7 +97,7 @@ func (c *cluster) beat(duration time.Duration, producers ...*grpctest.Client) {
 }
 
 func TestIdleProducersShareLookupsAndConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		counts := &countingNetwork{Network: memnet.New()}
 		c := &cluster{t: t, network: counts.Network}
 		c.node = nodetest.Start(t, counts, t.TempDir(), "roles=namesrv,broker", "grpc.listen="+endpoint)

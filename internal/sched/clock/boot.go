@@ -37,12 +37,7 @@ func (b *bootClock) noteSuspension() {
 func Boot() string { return boot.id }
 
 // Uptime returns the monotonic clock at t, which comes from time.Now. It stands still while the host is suspended.
-func Uptime(t time.Time) time.Duration {
-	if isVirtual(t) {
-		return t.Sub(virtualStart)
-	}
-	return boot.origin + t.Sub(boot.started)
-}
+func Uptime(t time.Time) time.Duration { return boot.origin + t.Sub(boot.started) }
 
 // Redate returns an earlier result of time.Now with the date that the wall clock gives that moment after its steps.
 func Redate(t time.Time) time.Time {
@@ -54,18 +49,10 @@ func Redate(t time.Time) time.Time {
 	return redated
 }
 
-var (
-	earliestDate = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) // before the first release
-	virtualStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
-)
-
-// isVirtual reports whether a result of time.Now is on the time of testing/synctest, which has no monotonic reading.
-func isVirtual(now time.Time) bool { return now == now.Round(0) } //nolint:revive,staticcheck // Equal ignores that reading
+var earliestDate = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC) // before the first release
 
 // IsSet reports whether t can come from a clock that has been set. One without a battery starts in 1970, 2000 or a similar year.
-func IsSet(t time.Time) bool {
-	return !t.Before(earliestDate) || isVirtual(time.Now()) && !t.Before(virtualStart)
-}
+func IsSet(t time.Time) bool { return !t.Before(earliestDate) }
 
 // AtLeastSet returns t, or the earliest date that a clock that has been set can show, if that is later.
 func AtLeastSet(t time.Time) time.Time {

@@ -2,25 +2,22 @@ package clock_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 )
 
 const (
 	day   = 24 * time.Hour
-	unset = -30 * 365 * day
+	unset = -86 * 365 * day
 )
 
-// onHost runs a test under virtual time, late enough for a clock to be behind and still set.
+// onHost runs a test under virtual time.
 func onHost(t *testing.T, test func(t *testing.T, h *hostclock.Host)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(365 * day)
-		test(t, new(hostclock.Host))
-	})
+	fixture.Bubble(t, func(t *testing.T) { test(t, new(hostclock.Host)) })
 }
 
 func TestOtherClocksConfirmOrContradict(t *testing.T) {

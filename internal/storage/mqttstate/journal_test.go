@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -86,7 +87,7 @@ func failAtEveryStep(t *testing.T, cause error) {
 }
 
 func TestFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		st, fsys, dir := openFaulty(t)
 		run(t, st)
 		s := st.Create("a", "", time.Hour)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	statefiles "github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -75,7 +76,7 @@ b bob  1m0s [] map[5:{2 77  {t 2 1099511627776} 0}]
 }
 
 func TestNoFileWithoutSessions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		st, fsys, dir := openFaulty(t)
 		stop := run(t, st)
 		expectNoWrites := func() {
@@ -104,7 +105,7 @@ func TestNoFileWithoutSessions(t *testing.T) {
 }
 
 func TestChangesAreWrittenWithoutSync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		st, fsys, dir := openFaulty(t)
 		stop := run(t, st)
 		w := newWorkload(st, 1)
@@ -126,7 +127,7 @@ func TestOnlyMessagesAgeDuringDowntime(t *testing.T) {
 	for downtime, wantLifetime := range map[time.Duration]time.Duration{
 		time.Minute: lifetime - uptime - time.Minute, 1000 * time.Hour: lifetime - uptime - 1000*time.Hour, -1000 * time.Hour: lifetime - uptime,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			st, _, dir := openFaulty(t)
 			run(t, st)
 			time.Sleep(time.Minute)
@@ -150,7 +151,7 @@ func TestOnlyMessagesAgeDuringDowntime(t *testing.T) {
 
 // A flush that does not return stands for a slave that does not confirm.
 func TestBlockedFlushBlocksOnlySync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		st, fsys, dir := openFaulty(t)
 		run(t, st)
 		s := st.Create("a", "", time.Hour)

@@ -3,17 +3,18 @@ package natstest
 import (
 	"runtime"
 	"testing"
-	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
-// Bubble is synctest.Test for tests that use the NATS client. The client keeps timers in a global
+// Bubble is fixture.Bubble for tests that use the NATS client. The client keeps timers in a global
 // sync.Pool, and a timer must not enter or leave a bubble, so Bubble empties the pool before and
 // after the test. No other test may use NATS in parallel.
 func Bubble(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	emptyPools()
 	defer emptyPools()
-	synctest.Test(t, test)
+	fixture.Bubble(t, test)
 }
 
 // emptyPools empties every sync.Pool. A pooled item survives one collection.

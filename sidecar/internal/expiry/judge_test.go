@@ -2,9 +2,9 @@ package expiry
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -26,7 +26,7 @@ func TestAgeOfACommand(t *testing.T) {
 		"was unset, and off":    {reboot: true, before: -9000 * day, passed: day, expired: true},
 		"is unset, and runs on": {reboot: true, after: -9000 * day, residence: time.Hour, expired: true},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			var host hostclock.Host
 			host.Set(c.before)
 			counted := 0

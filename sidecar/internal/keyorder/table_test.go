@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	testfixture "github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -196,7 +196,7 @@ func TestBarrierDoesNotWaitForMessagesThatAPowerCutTook(t *testing.T) {
 }
 
 func TestClientThatLearnsOfTheChangeLaterGetsItsOwnBarrier(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testfixture.Bubble(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.setQueues(8)
 		f.wantBarriers("core", open, open)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/logtest"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
@@ -16,7 +17,7 @@ import (
 )
 
 func TestRecordsThatNobodyWaitsForAreFlushed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := openObserved(t)
 		var want []string
 		add := func(body string) {
@@ -70,7 +71,7 @@ func (s *countingSpace) PrepareSegment() error {
 }
 
 func TestPreparerSleepsThroughATrickleAndWakesForABurst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, space := open(t, testfs.New(), t.TempDir(), commitlog.Options{}), new(countingSpace)
 		s.Log.SetSpace(space)
 		ctx, cancel := context.WithCancel(t.Context())

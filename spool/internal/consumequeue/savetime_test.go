@@ -2,8 +2,9 @@ package consumequeue
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	testfixture "github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestCursorsAreSavedSoonerAfterManyMoves(t *testing.T) {
@@ -18,7 +19,7 @@ func TestCursorsAreSavedSoonerAfterManyMoves(t *testing.T) {
 		"many later": {1, fewMoves, false, interval},
 		"store full": {1, 2, true, interval},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testfixture.Bubble(t, func(t *testing.T) {
 			f := open(t, t.TempDir(), true)
 			f.o.CursorInterval = interval
 			cursor := f.Cursors().Get("reader", f.Queue("t", 0), 0)

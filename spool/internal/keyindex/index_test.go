@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
@@ -21,7 +22,7 @@ import (
 // Find returns the newest matches, whether the index got their keys from summaries or from the log.
 func TestFind(t *testing.T) {
 	for _, fromLog := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			base := logtest.Open(t, testfs.New(), t.TempDir(), commitlog.Options{})
 			queues, _, err := consumequeue.Open(base.Dir, base.Log, base.State, base.LastRun, consumequeue.Options{Packed: true})
 			logtest.Must(t, err)

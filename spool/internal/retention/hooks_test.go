@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	testfixture "github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
@@ -90,7 +90,7 @@ func TestCursorsAndHooksKeepSegmentsAtTheLimit(t *testing.T) {
 
 // Timer deliveries and retries use the reserve all the time. That must not cost a flush for each deleted segment.
 func TestExpiredSegmentsShareOneFlush(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testfixture.Bubble(t, func(t *testing.T) {
 		f := open(t, Options{Policy: Policy{MaxAge: time.Hour}})
 		f.fill("T", 10)
 		logtest.Must(t, f.put("T", commitlog.NoReserve))

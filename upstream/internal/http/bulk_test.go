@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
@@ -54,8 +53,8 @@ func gzipped(text string) []byte { return httpapi.Encode("gzip", []byte(text)) }
 //
 //test:long
 func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
-	for seed := range fixture.Seeds[uint64](90, 9) {
-		synctest.Test(t, func(t *testing.T) {
+	for seed := range uint64(90) {
+		fixture.Bubble(t, func(t *testing.T) {
 			rng, lossy := rand.New(rand.NewPCG(seed, 0)), seed%3 == 0
 			x := &index{copies: map[string]int{}, cut: func() bool { return lossy && rng.IntN(8) == 0 }, statusOf: func(document string) int {
 				if strings.HasPrefix(document, "bad") {
@@ -115,7 +114,7 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 
 func TestBlockedIndexMakesNoDeadLetter(t *testing.T) {
 	for blocked, raw := range map[int]bool{400: true, 403: false, 404: true, 500: false} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			status := http.StatusCreated
 			x := &index{copies: map[string]int{}, statusOf: func(string) int { return status }}
 			d, ms := newServer(t, x.respond).driver(Options{Raw: raw}), withBodies(slices.Repeat([]string{indexing("d")}, 21)...)
@@ -134,7 +133,7 @@ func TestBlockedIndexMakesNoDeadLetter(t *testing.T) {
 }
 
 func TestFailureAtTheEndOfALongResponseIsFound(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		x := &index{copies: map[string]int{}, statusOf: func(document string) int { return map[string]int{"d": 201, "bad": 400}[document] }}
 		s := newServer(t, x.respond)
 		ms := withBodies(append(slices.Repeat([]string{indexing("d")}, 3000), indexing("bad"))...)
@@ -146,7 +145,7 @@ func TestFailureAtTheEndOfALongResponseIsFound(t *testing.T) {
 }
 
 func TestRemaindersOutlastPartlyStoredProbes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		x := &index{copies: map[string]int{}, statusOf: func(document string) int {
 			if document == "bad" {
 				return http.StatusBadRequest
@@ -162,7 +161,7 @@ func TestRemaindersOutlastPartlyStoredProbes(t *testing.T) {
 }
 
 func TestBadDocumentInEveryRequestBlocksNoQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		x := &index{copies: map[string]int{}, statusOf: func(document string) int { return map[string]int{"d": 201, "bad": 400}[document] }}
 		d := newServer(t, x.respond).driver(Options{URL: "/_bulk"})
 		_, waiting := deliver(t, d, withBodies(slices.Repeat([]string{indexing("d", "bad")}, maxRemainders+5)...))
@@ -184,7 +183,7 @@ func TestSuccessCountsOnlyIfItConfirms(t *testing.T) {
 		{"/", `{"partialSuccess":{"rejectedSpans":1}}`, 1, 0},
 	} {
 		for encoding, body := range map[string][]byte{"identity": []byte(c.response), "gzip": gzipped(c.response)} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				d := newServer(t, func(w http.ResponseWriter, _ received) {
 					w.Header().Set("Content-Encoding", encoding)
 					_, _ = w.Write(body)
@@ -200,7 +199,7 @@ func TestSuccessCountsOnlyIfItConfirms(t *testing.T) {
 
 func TestRelayOfASidecarConfirmsRemoteWrite2(t *testing.T) {
 	for header, waiting := range map[string]int{"Sluice-Input": 0, "Server": 1} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			ms := relayedTo("/api/v1/write")
 			ms[0].SetProperty(httpprops.ContentType, "application/x-protobuf;proto=io.prometheus.write.v2.Request")
 			_, rest, err := drain(t, newServer(t, respondWith(http.StatusNoContent, header, "1")).driver(Options{}), ms)

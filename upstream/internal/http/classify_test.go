@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -40,7 +40,7 @@ func TestStatusesAreClassified(t *testing.T) {
 		{[]int{301, 302, 303, 304, 307, 401, 407, 408, 502, 503, 504, 511}, 0, 0},
 	} {
 		for _, status := range c.statuses {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := newServer(t, func(w http.ResponseWriter, r received) {
 					if r.body == "bad" {
 						w.WriteHeader(status)
@@ -67,7 +67,7 @@ func TestRepeatIsReportedUnlessNothingWasStored(t *testing.T) {
 	} {
 		for _, status := range c.statuses {
 			for i, ms := range [][]message.Message{withBodies("a"), withBodies("a", "b"), withBodies("a\nb"), withBodies(`{"a":[1,2]}`), relayedTo("/")} {
-				synctest.Test(t, func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
 					d := newServer(t, respondWith(status)).driver(Options{Raw: true})
 					_, _, _ = drain(t, d, ms)
 					_, _, err := drain(t, d, ms)
@@ -81,7 +81,7 @@ func TestRepeatIsReportedUnlessNothingWasStored(t *testing.T) {
 }
 
 func TestErrorQuotesTheTextOfAPage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newServer(t, func(w http.ResponseWriter, _ received) {
 			w.WriteHeader(http.StatusBadRequest)
 			_, _ = fmt.Fprint(w, "<html><title>Certificate error</title><style>p {}</style>\n<p>No&#27; entry</p><!-- padding")
@@ -93,7 +93,7 @@ func TestErrorQuotesTheTextOfAPage(t *testing.T) {
 }
 
 func TestBadMessagesAreFoundInABatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var lines atomic.Int64
 		s, ms := newServer(t, func(w http.ResponseWriter, r received) {
 			if strings.Contains(r.body, "bad") {
@@ -115,7 +115,7 @@ func TestBadMessagesAreFoundInABatch(t *testing.T) {
 }
 
 func TestServerThatRejectsEverythingLeavesTheBacklog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newServer(t, respondWith(http.StatusBadRequest)).driver(Options{})
 		rejected, rest, err := drain(t, d, forwardtest.Spooled(0, 100))
 		if len(rejected) != 0 || !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "check url, format") {
@@ -132,7 +132,7 @@ func TestServerThatRejectsEverythingLeavesTheBacklog(t *testing.T) {
 }
 
 func TestForbiddenURLIsADeadLetterOnlyWhileTheCredentialsWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var validKey atomic.Bool
 		d, ms := newServer(t, func(w http.ResponseWriter, r received) {
 			if !validKey.Load() || r.body == "bad" {
@@ -157,7 +157,7 @@ func TestForbiddenURLIsADeadLetterOnlyWhileTheCredentialsWork(t *testing.T) {
 }
 
 func TestURLThatComesAndGoesMakesNoDeadLetters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var requests atomic.Int64
 		d, ms := newServer(t, func(w http.ResponseWriter, _ received) {
 			if requests.Add(1)%2 == 1 {
@@ -177,7 +177,7 @@ func TestURLThatComesAndGoesMakesNoDeadLetters(t *testing.T) {
 
 func TestDeliveryToRocketMQProvesNoSettings(t *testing.T) {
 	for broker, letters := range map[string]int{"": 1, "broker-a": 0} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			d, source := newServer(t, respondWith(http.StatusBadRequest, "Content-Type", "text/plain")).driver(Options{}), forward.Source{Topic: "orders"}
 			d.Ledger().State(source, 0)
 			d.Ledger().WithState(source, func(s *forward.State) { s.Acked, s.Target.BrokerName = 5, broker })
@@ -189,7 +189,7 @@ func TestDeliveryToRocketMQProvesNoSettings(t *testing.T) {
 }
 
 func TestClosedConnectionNamesALargeMessage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, ms := newServer(t, func(http.ResponseWriter, received) { panic(http.ErrAbortHandler) }).driver(Options{}), forwardtest.Spooled(7, 8)
 		ms[0].Body = make([]byte, 100_000)
 		if rejected, _, err := drain(t, d, ms); len(rejected) > 0 || !strings.Contains(err.Error(), "100000 bytes from offset 7 of orders") {
@@ -199,7 +199,7 @@ func TestClosedConnectionNamesALargeMessage(t *testing.T) {
 }
 
 func TestRequestsShrinkToTheLimitOfTheServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var wasted atomic.Int64
 		s, ms := newServer(t, func(w http.ResponseWriter, r received) {
 			if len(r.body) > 2000 {
@@ -234,7 +234,7 @@ func TestRetryAfter(t *testing.T) {
 		{503, "7", then, 7 * time.Second}, {413, "7", then, 7 * time.Second}, {503, "99999999999999999999", then, time.Hour},
 		{429, later, then, 90 * time.Second}, {503, then, later, 0}, {503, later, "", 0}, {503, "-1", then, 0}, {429, "soon", then, forward.BusyPause},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			d := newServer(t, respondWith(c.status, "Retry-After", c.value, "Date", c.date)).driver(Options{})
 			if _, err := d.Send(t.Context(), forwardtest.Orders(0, described())); forward.RetryAfter(err) != c.want || !errors.Is(err, forward.ErrUnavailable) {
 				t.Errorf("%+v: a pause of %s after %v", c, forward.RetryAfter(err), err)
@@ -245,7 +245,7 @@ func TestRetryAfter(t *testing.T) {
 
 func TestOnlyAWorkingServerEndsTheUseOfCursors(t *testing.T) {
 	for _, status := range []int{200, 302, 403, 404, 502} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s := newServer(t, respondWith(status, "Content-Type", "text/html"))
 			d := s.driver(Options{URL: inputPath})
 			_, err := d.Send(t.Context(), forwardtest.Orders(0, described()))
@@ -257,7 +257,7 @@ func TestOnlyAWorkingServerEndsTheUseOfCursors(t *testing.T) {
 }
 
 func TestSuccessWithATicketCountsOnlyFromTheInput(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newServer(t, func(w http.ResponseWriter, r received) {
 			if r.Method == http.MethodOptions {
 				respondWith(http.StatusNoContent, "Sluice-Input", "1", "Sluice-Cursor", "s c 1 0 0 1")(w, r)

@@ -38,7 +38,7 @@ func TestRedirects(t *testing.T) {
 		{301, "/new", 1, false}, {302, "/new", 1, false}, {303, "/new", 1, false},
 		{307, "http://127.0.0.2:8080/new?key=secret", 1, false}, {308, "http://127.0.0.1:8081/new", 1, false}, {307, "https://" + serverAddress + "/new", 1, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s := newServer(t, func(w http.ResponseWriter, r received) {
 				if r.URL.Path == "/old" {
 					respondWith(c.status, "Location", c.to)(w, r)
@@ -58,7 +58,7 @@ func TestRedirects(t *testing.T) {
 }
 
 func TestTextFromTheServerIsBoundedAndHasNoSecrets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newServer(t, func(w http.ResponseWriter, r received) {
 			w.WriteHeader(http.StatusForbidden)
 			_, _ = fmt.Fprint(w, "no\x1b\n", r.URL.Query(), r.RequestURI, r.Header["Authorization"], r.Header["X-Key"], strings.Repeat("x", 2*maxResponse))
@@ -71,7 +71,7 @@ func TestTextFromTheServerIsBoundedAndHasNoSecrets(t *testing.T) {
 }
 
 func TestLostResponseIsNeitherRepeatedNorUnreported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var s *server
 		s = newServer(t, func(http.ResponseWriter, received) {
 			if len(s.received()) == 2 {
@@ -101,7 +101,7 @@ func rawResponse(bodyBytes int64, text string) func(net.Conn) {
 }
 
 func TestConnectionThatTheServerHasClosedGetsNoRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newRawServer(t, rawResponse(1, "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 204 No Content\r\n\r\n")).driver(Options{})
 		for offset := range 3 {
 			must(t, sendOne(t, d, offset, 1))
@@ -111,7 +111,7 @@ func TestConnectionThatTheServerHasClosedGetsNoRequest(t *testing.T) {
 }
 
 func TestRejectionBeforeTheBodyIsRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newRawServer(t, rawResponse(0, "HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n")).driver(Options{})
 		if err := sendOne(t, d, 0, 4<<20); forward.Rejection(err) == nil {
 			t.Error(err)
@@ -121,7 +121,7 @@ func TestRejectionBeforeTheBodyIsRead(t *testing.T) {
 
 func TestOtherProtocolsAndEndlessHeadersFail(t *testing.T) {
 	for _, text := range []string{"220 mail\r\n\r\n", "HTTP/1.1 200 OK\r\nA: " + strings.Repeat("a", maxResponse) + "\r\n\r\n"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			if err := sendOne(t, newRawServer(t, rawResponse(1, text)).driver(Options{}), 0, 1); !errors.Is(err, forward.ErrUnavailable) || len(err.Error()) > 200 {
 				t.Errorf("%.20q: %.300v", text, err)
 			}
@@ -130,7 +130,7 @@ func TestOtherProtocolsAndEndlessHeadersFail(t *testing.T) {
 }
 
 func TestTimeoutCountsOnlyTimeWithoutProgress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newRawServer(t, func(c net.Conn) {
 			in := bufio.NewReader(c)
 			r, err := http.ReadRequest(in)
@@ -150,7 +150,7 @@ func TestTimeoutCountsOnlyTimeWithoutProgress(t *testing.T) {
 }
 
 func TestWrongPasswordSlowsAttemptsDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newServer(t, respondWith(http.StatusUnauthorized))
 		d := s.driver(Options{})
 		for range 24 * 60 * 4 {
@@ -173,7 +173,7 @@ func tlsConfigs(t *testing.T) (server, client *tls.Config) {
 }
 
 func TestIdleWebhookGetsNoRequestAndFewBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		serverTLS, clientTLS := tlsConfigs(t)
 		s := newTLSServer(t, serverTLS)
 		d := s.driver(Options{URL: "https://" + serverAddress, TLS: clientTLS})
@@ -189,7 +189,7 @@ func TestIdleWebhookGetsNoRequestAndFewBytes(t *testing.T) {
 }
 
 func TestProbeShowsAWrongAddressOrCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		serverTLS, clientTLS := tlsConfigs(t)
 		serverTLS.ClientAuth = tls.RequireAnyClientCert
 		s := newTLSServer(t, serverTLS)

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -65,7 +65,7 @@ func deliver(t *testing.T, d *Driver, ms []message.Message) (dead []int64, waiti
 }
 
 func TestRawBatchesHaveTheBodiesOneToALine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newServer(t, nil)
 		ms := withBodies(`{"a": 1}`, "{\"b\": 2}\n", "{}\n{\n  \"c\": \"x y\"\n}\n", "t v=1", "t v=2\nt v=3\n", "\x00\n", "packed", "t v=4")
 		ms[6].SetProperty(httpprops.ContentEncoding, "snappy")
@@ -103,7 +103,7 @@ func TestLinesOfDifferentKindsShareARawBatch(t *testing.T) {
 		"a configured type":   {bodies: []string{"a", "b,c", "{}"}, property: httpprops.ContentType, value: "text/csv", configured: "x/y", types: []string{"x/y"}},
 		"bulk actions":        {bodies: []string{action, "a", action}, types: []string{typeLines, typeText, typeLines}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s, ms, o := newServer(t, nil), withBodies(c.bodies...), Options{Raw: true}
 			if c.property != "" {
 				ms[1].SetProperty(c.property, c.value)
@@ -126,7 +126,7 @@ func TestLinesOfDifferentKindsShareARawBatch(t *testing.T) {
 
 func TestRelayedRequestsAreReplayedInEveryFormat(t *testing.T) {
 	for _, o := range []Options{{}, {Lines: true}, {Raw: true}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s, ms := newServer(t, nil), relayedTo("/write?db=theirs&rp=week", "/../admin", "/write?rp=week")
 			for i := range ms {
 				ms[i].SetProperty(httpprops.RelayHeaders, "Host=other&Authorization=theirs&X_Tenant=theirs&X-Version=2")
@@ -161,7 +161,7 @@ func TestRemoteWriteKeepsItsOrderAroundRefusedRequests(t *testing.T) {
 		"every path is missing": {paths: []string{"/logs", "/events", "/logs"}, waiting: 3},
 		"the path goes missing": {paths: []string{"/write", "/logs", "/logs"}, waiting: 2},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			var stored []string
 			s := newServer(t, func(w http.ResponseWriter, r received) {
 				switch {
@@ -192,7 +192,7 @@ func TestGapRecordsNeedAnAddressOfTheirOwn(t *testing.T) {
 		{Options{URL: "/in"}, 200, 0, forward.ErrUnwanted}, {Options{URL: "/{topic}/_bulk", Raw: true}, 200, 0, forward.ErrUnwanted},
 		{Options{URL: "http://127.0.0.1:1/in"}, 200, 0, forward.ErrUnavailable},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s := newServer(t, respondWith(c.status))
 			r := s.driver(c.o).Start(t.Context(), forward.Batch{Source: forward.Source{Topic: forward.GapTopic}, Messages: withBodies("{}")}).Wait()
 			if !errors.Is(r.Err, c.want) || len(s.received()) != c.requests {
@@ -203,7 +203,7 @@ func TestGapRecordsNeedAnAddressOfTheirOwn(t *testing.T) {
 }
 
 func TestRelayPathOfASidecarGetsNoGapRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newServer(t, respondWith(http.StatusForbidden, httpforward.HeaderInput, "1")).driver(Options{URL: "/v1/topics/{topic}/relay"})
 		r := d.Start(t.Context(), forward.Batch{Source: forward.Source{Topic: forward.GapTopic}, Messages: withBodies("{}")}).Wait()
 		if !errors.Is(r.Err, forward.ErrUnwanted) {

@@ -3,16 +3,16 @@ package http
 import (
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestDateOfAResponseJudgesTheClockUnlessItIsCached(t *testing.T) {
 	for age, want := range map[string]time.Duration{"": -time.Hour, "3600": 0} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			date := time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)
 			d, c := newServer(t, respondWith(http.StatusNoContent, "Date", date, "Age", age)).driver(Options{}), clock.New(clock.Options{})
 			defer d.Features().Link.ShareTime(c, "upstream db")()

@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -23,7 +23,7 @@ func described() []message.Message {
 }
 
 func TestSingleMessageAtAWebhook(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newServer(t, nil)
 		forwardtest.SendAll(t, s.driver(Options{
 			URL: "/in/{topic}?e={edge}", User: "u", Password: "p", Gzip: true, Headers: http.Header{"x-key": {"v"}, "Host": {"virtual"}},
@@ -45,7 +45,7 @@ func TestSingleMessageAtAWebhook(t *testing.T) {
 }
 
 func TestInputWithoutCursorsGetsOnlyWhatItAccepts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newServer(t, func(w http.ResponseWriter, r received) {
 			if r.Method != http.MethodPost {
 				w.WriteHeader(http.StatusMethodNotAllowed)
@@ -59,7 +59,7 @@ func TestInputWithoutCursorsGetsOnlyWhatItAccepts(t *testing.T) {
 }
 
 func TestLinesAreGroupedByURLAndSize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, ms := newServer(t, nil), forwardtest.Spooled(0, 5)
 		ms[0].Body, ms[3].Body = []byte{0xff}, bytes.Repeat([]byte("x"), 300)
 		ms[2].SetProperty(message.PropertyTags, "t")
@@ -74,7 +74,7 @@ func TestLinesAreGroupedByURLAndSize(t *testing.T) {
 }
 
 func TestIdempotencyKeyNamesTheMessageAndNotTheAttempt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s, ms := newServer(t, nil), append(described(), described()...)
 		ms[1].QueueOffset = 1
 		forwardtest.SendAll(t, s.driver(Options{Token: "old"}), ms)

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/klauspost/compress/snappy"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -52,7 +52,7 @@ func TestRequestsAreJoinedOnlyWhereThatHelps(t *testing.T) {
 		"a size limit":   {respond: quick, backlog: true, maxBytes: 32, want: 3},
 		"block-key":      {respond: quick, backlog: true, blockKey: true, want: 10},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			s, b := newServer(t, c.respond), forwardtest.Orders(0, relayedWith(10, "t v=1 %d\n", "/write?db=a"))
 			b.Backlog, b.KeepKeyOrder = c.backlog, c.blockKey
 			_, err := s.driver(Options{MaxBatchBytes: c.maxBytes}).Send(t.Context(), b)
@@ -70,7 +70,7 @@ func TestRequestsAreJoinedOnlyWhereThatHelps(t *testing.T) {
 
 func TestOnlyTheBadOneOfJoinedRequestsIsRejected(t *testing.T) {
 	for _, status := range []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusTooManyRequests, http.StatusInternalServerError} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			stored := map[string][]string{}
 			d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
 				if strings.Contains(r.body, "077") {
@@ -89,7 +89,7 @@ func TestOnlyTheBadOneOfJoinedRequestsIsRejected(t *testing.T) {
 }
 
 func TestPartialSuccessOfJoinedRequestsIsNotRepeated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var sizes []int
 		d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
 			sizes = append(sizes, strings.Count(r.body, ",")+1)
@@ -136,7 +136,7 @@ func TestLostResponseMakesNoDeadLetterAtPrometheus(t *testing.T) {
 		"not stored": {failures: 1}, "stored": {stored: true, failures: 1}, "at a proxy": {stored: true, byProxy: true, failures: 3},
 		"also that of the lookup": {stored: true, failures: 3}, "all have expired": {failures: 1, expired: 99},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			h, requests := new(head), 0
 			d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
 				requests++
@@ -169,7 +169,7 @@ func TestLostResponseMakesNoDeadLetterAtPrometheus(t *testing.T) {
 }
 
 func TestLimitOfRecordsIsRemembered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		refusals := 0
 		d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
 			if strings.Count(r.body, "\n") > 100 {
@@ -185,7 +185,7 @@ func TestLimitOfRecordsIsRemembered(t *testing.T) {
 }
 
 func TestRequestWaitsForAllThatItCouldOverwrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		b := forwardtest.Orders(0, relayedWith(5, "%d", "/write?db=a", "/write?db=a&precision=s"))
 		for i, measurement := range "tutuu" {
 			b.Messages[i].Body = fmt.Appendf(nil, "%c v=%d 0\n", measurement, i)

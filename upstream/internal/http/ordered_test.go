@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // The server refuses samples that are older than its newest, as Prometheus does without a window for them.
@@ -16,7 +16,7 @@ func TestProbesCostNoSamplesOfRemoteWrite(t *testing.T) {
 	for name, c := range map[string]struct{ expired, flakyPercent int }{
 		"a few expired": {expired: 5}, "many expired": {expired: 150}, "flaky": {flakyPercent: 50}, "very flaky": {flakyPercent: 80},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			var mu sync.Mutex
 			rng, newest := rand.New(rand.NewPCG(1, 2)), c.expired
 			d := newServer(t, func(w http.ResponseWriter, r received) {

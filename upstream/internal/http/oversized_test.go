@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/url"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
@@ -37,7 +36,7 @@ func TestCompressedRequestPassesAnotherSidecar(t *testing.T) {
 }
 
 func TestServerGetsTimeForThePlainSize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		s := newServer(t, func(http.ResponseWriter, received) { time.Sleep(15 * time.Second) })
 		ms := forwardtest.Spooled(0, 1)
 		ms[0].Body = httpapi.Encode("gzip", make([]byte, 5<<20))

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -23,7 +23,7 @@ func TestLoginPageIsNoDeliveryToAnAPI(t *testing.T) {
 		response string
 		waiting  int
 	}{{true, withBodies("a"), loginPage, 1}, {false, relayedTo("/write"), loginPage, 1}, {true, withBodies("a"), "ok", 0}, {false, withBodies("a"), loginPage, 0}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			d := newServer(t, func(w http.ResponseWriter, _ received) {
 				w.Header().Set("Content-Type", "text/html")
 				_, _ = w.Write([]byte(c.response))
@@ -48,7 +48,7 @@ func behindPortal(t *testing.T, o Options) (*Driver, *atomic.Bool) {
 
 func TestLoginPageOverTLSIsNoDelivery(t *testing.T) {
 	for _, bodies := range [][]string{{"redirect"}, {"valid", "page"}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			const address = "127.0.0.1:8443"
 			serverTLS, clientTLS := tlsConfigs(t)
 			s := newServer(t, nil)
@@ -73,7 +73,7 @@ func possibleLosses(d *Driver) []forward.Range {
 
 func TestMessagesForAWebhookWaitBehindAPortal(t *testing.T) {
 	for _, o := range []Options{{}, {Lines: true}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			d, captive := behindPortal(t, o)
 			ms := forwardtest.Spooled(0, 4)
 			forwardtest.SendAll(t, d, ms[:1])
@@ -90,7 +90,7 @@ func TestMessagesForAWebhookWaitBehindAPortal(t *testing.T) {
 }
 
 func TestAStartBehindAPortalIsReportedOnceTheWebhookResponds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, captive := behindPortal(t, Options{})
 		ms := forwardtest.Spooled(0, 5)
 		captive.Store(true)
@@ -107,7 +107,7 @@ func TestAStartBehindAPortalIsReportedOnceTheWebhookResponds(t *testing.T) {
 }
 
 func TestResponsesOfDifferentURLsAreNotCompared(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d, page := behindPortal(t, Options{URL: "/{offset}"})
 		ms := forwardtest.Spooled(0, 3)
 		for i := range ms {

@@ -3,16 +3,16 @@ package http
 import (
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestAQuotaLeavesNoMessageInDoubt(t *testing.T) {
 	for _, status := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			d := newServer(t, func(w http.ResponseWriter, _ received) {
 				w.Header().Set("Retry-After", "2")
 				w.WriteHeader(status)

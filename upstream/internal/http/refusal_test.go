@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestProofOutlastsARestartWithTheSameSettings(t *testing.T) {
@@ -21,7 +21,7 @@ func TestProofOutlastsARestartWithTheSameSettings(t *testing.T) {
 		"same": {proven: true}, "other queue": {queue: 1, proven: true}, "timeout": {after: Options{Timeout: time.Minute}, proven: true},
 		"earlier release": {released: true, proven: true}, "format": {after: Options{Raw: true}}, "token": {after: Options{Token: "new"}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			var used atomic.Bool
 			s, notes := newServer(t, func(w http.ResponseWriter, _ received) {
 				if used.Swap(true) {
@@ -52,7 +52,7 @@ func TestProofOutlastsARestartWithTheSameSettings(t *testing.T) {
 }
 
 func TestProxyWithoutItsServerMakesNoDeadLetter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		var down atomic.Bool
 		d := newRawServer(t, func(c net.Conn) {
 			if down.Swap(true) {

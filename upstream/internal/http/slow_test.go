@@ -3,16 +3,16 @@ package http
 import (
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestSlowServerGetsOnlyItsFirstRequestAgain(t *testing.T) {
 	for delay, repeats := range map[time.Duration]int{15 * time.Second: 1, 70 * time.Second: 2, 4 * time.Minute: 3} {
 		for _, headersFirst := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				s := newServer(t, func(w http.ResponseWriter, _ received) {
 					if headersFirst {
 						_ = http.NewResponseController(w).Flush()

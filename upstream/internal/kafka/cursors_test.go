@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,10 +12,11 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestRestoredSpoolRepeatsNothingAfterKafkaHasForgottenTheProducer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms := newRig(t), forwardtest.Spooled(0, 40)
 		first := r.start(new(forwardtest.NoteStore), "")
 		for i := range 30 {
@@ -38,7 +38,7 @@ func TestRestoredSpoolRepeatsNothingAfterKafkaHasForgottenTheProducer(t *testing
 }
 
 func TestOtherMessagesAtTheSameOffsetsAreNotSkipped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, original, others := newRig(t), forwardtest.Spooled(0, 5), forwardtest.Spooled(0, 5)
 		for i := range others {
 			others[i].Body, others[i].BornTimestamp = []byte("other"), 1
@@ -50,7 +50,7 @@ func TestOtherMessagesAtTheSameOffsetsAreNotSkipped(t *testing.T) {
 }
 
 func TestClonesTakeTurnsWithoutDuplicates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms := newRig(t), forwardtest.Spooled(0, 30)
 		a, b := r.start(new(forwardtest.NoteStore), ""), r.start(new(forwardtest.NoteStore), "")
 		deliver(t, a, ms[:10])
@@ -61,7 +61,7 @@ func TestClonesTakeTurnsWithoutDuplicates(t *testing.T) {
 }
 
 func TestReconnectingReadsOnlyAFewCursors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms := newRig(t), forwardtest.Spooled(0, 502)
 		d := r.start(new(forwardtest.NoteStore), "")
 		for i := range 500 {
@@ -92,7 +92,7 @@ func TestReconnectingReadsOnlyAFewCursors(t *testing.T) {
 // A power cut takes a different part of each partition.
 func TestLossOfRecordsBehindTheCursorIsRepaired(t *testing.T) {
 	for _, idle := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 30)
 			d := r.start(new(forwardtest.NoteStore), "")
 			forwardtest.SendAll(t, d, ms[:10])
@@ -114,7 +114,7 @@ func TestLossOfRecordsBehindTheCursorIsRepaired(t *testing.T) {
 }
 
 func TestLossOfRecordsWithoutASavedPositionIsRepaired(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms, notes := newRig(t), forwardtest.Spooled(0, 30), new(forwardtest.NoteStore)
 		forwardtest.SendAll(t, r.start(notes, ""), ms[:10])
 		d := r.start(notes, "")
@@ -138,7 +138,7 @@ func TestOmittedMarkersAreWritten(t *testing.T) {
 		{[]string{CursorTopic, "orders"}, true, false}, {[]string{CursorTopic, "orders"}, false, false}, {[]string{CursorTopic, "orders"}, false, true},
 		{[]string{CursorTopic}, true, false}, {[]string{CursorTopic}, false, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms, notes := newRig(t), forwardtest.Spooled(0, 20), new(forwardtest.NoteStore)
 			d := r.start(notes, "")
 			forwardtest.SendAll(t, d, ms[:10])
@@ -166,7 +166,7 @@ func TestOmittedMarkersAreWritten(t *testing.T) {
 
 // The abort removes the only sign of the doubt, so the report must not depend on what follows it.
 func TestTransactionWithALostOutcomeIsReportedOnceBeforeItsAbort(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms, notes := newRig(t), forwardtest.Spooled(0, 20), new(forwardtest.NoteStore)
 		d := r.start(notes, "")
 		forwardtest.SendAll(t, d, ms[:10])
@@ -185,7 +185,7 @@ func TestTransactionWithALostOutcomeIsReportedOnceBeforeItsAbort(t *testing.T) {
 
 // After a crash, a settled offset beyond the cursor counts as a loss, unless it is a dead letter.
 func TestReplayOfADeadLetterAfterACrashIsNoLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms, notes := newRig(t), forwardtest.Spooled(0, 11), new(forwardtest.NoteStore)
 		forwardtest.SendAll(t, r.start(notes, ""), ms[:10])
 		r.CreateTopic("letters", 1, false)
@@ -222,7 +222,7 @@ func TestFallbackNamesItsCauseAndEnds(t *testing.T) {
 		{kmsg.Fetch, CursorTopic, kerr.TopicAuthorizationFailed, "may not read and write"},
 		{kmsg.AddPartitionsToTxn, CursorTopic, kerr.TopicAuthorizationFailed, "may not write to the topic"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 20)
 			r.fail(c.key, c.name, c.code)
 			d := r.start(new(forwardtest.NoteStore), "")
@@ -245,7 +245,7 @@ func TestFallbackNamesItsCauseAndEnds(t *testing.T) {
 }
 
 func TestCursorTopicWithRetentionIsNotTrusted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		r.CreateTopic(CursorTopic, 1, false)
 		d := r.start(new(forwardtest.NoteStore), "")
@@ -257,7 +257,7 @@ func TestCursorTopicWithRetentionIsNotTrusted(t *testing.T) {
 }
 
 func TestOutageOfTheCoordinatorCausesNoFallback(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms := newRig(t), forwardtest.Spooled(0, 2)
 		d := r.start(new(forwardtest.NoteStore), "")
 		forwardtest.SendAll(t, d, ms[:1])

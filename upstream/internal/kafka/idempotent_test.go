@@ -78,7 +78,7 @@ func requireRange(t *testing.T, d *Driver, from, to int64) {
 func TestMixedOutcomesRepeatNothingAfterAnOutageAndAReload(t *testing.T) {
 	for _, size := range []int{1, 7, 60} { // of the batches after the failure
 		for _, transactions := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				r, ms := newRig(t), keyed(forwardtest.Spooled(0, 60))
 				d := r.startIdempotent()
 				r.failNext(kerr.NotEnoughReplicasAfterAppend.Code, 0, kerr.RequestTimedOut.Code, kerr.NotEnoughReplicas.Code)
@@ -102,7 +102,7 @@ func TestMixedOutcomesRepeatNothingAfterAnOutageAndAReload(t *testing.T) {
 }
 
 func TestSourcesShareAPartitionAndFewProducerIDs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const senders, queues = 4, 25
 		r, ms := newRig(t), forwardtest.Spooled(0, 1+senders*queues)
 		r.CreateTopic("orders", 1, false)
@@ -133,7 +133,7 @@ func TestResendAfterDaysIsReportedOnlyIfItMayRepeat(t *testing.T) {
 		code             *kerr.Error
 		expires, repeats bool
 	}{{kerr.NotEnoughReplicasAfterAppend, true, true}, {kerr.NotEnoughReplicasAfterAppend, false, false}, {kerr.RequestTimedOut, true, false}} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 30)
 			d := r.startIdempotent()
 			deliver(t, d, ms[:10])
@@ -157,7 +157,7 @@ func TestResendAfterDaysIsReportedOnlyIfItMayRepeat(t *testing.T) {
 
 func TestErrorsOfASequence(t *testing.T) {
 	for _, code := range outOfSequence {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 40)
 			d := r.startIdempotent()
 			forwardtest.SendAll(t, d, ms[:10])
@@ -180,7 +180,7 @@ func TestErrorsOfASequence(t *testing.T) {
 }
 
 func TestLossOfRecordsThatAreNotAcceptedYetIsRepaired(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms := newRig(t), forwardtest.Spooled(0, 2)
 		r.CreateTopic("other", 1, false)
 		ms[0].SetProperty(message.PropertyTags, "other")
@@ -222,7 +222,7 @@ func TestRetriesAreBounded(t *testing.T) {
 
 func TestTransactionsEndWithAnUnansweredCommit(t *testing.T) {
 	for code, copies := range map[*kerr.Error]int{kerr.RequestTimedOut: 2, kerr.CoordinatorNotAvailable: 1} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 30)
 			d := r.start(new(forwardtest.NoteStore), "")
 			deliver(t, d, ms[:10])
@@ -239,7 +239,7 @@ func TestTransactionsEndWithAnUnansweredCommit(t *testing.T) {
 func TestAnyRefusalOfTransactionsFallsBackToIdempotence(t *testing.T) {
 	for _, refused := range []kmsg.Key{kmsg.FindCoordinator, kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.Produce, kmsg.EndTxn, kmsg.Fetch} {
 		for _, code := range []*kerr.Error{kerr.InvalidRequest, kerr.PolicyViolation, kerr.UnknownServerError} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				r, ms := newRig(t), forwardtest.Spooled(0, 20)
 				r.SetHook(func(key kmsg.Key, name string) int16 {
 					if key == refused && name != "" && name != "orders" {
@@ -267,7 +267,7 @@ func TestFailedLoginIsNoRefusal(t *testing.T) {
 }
 
 func TestSlowNewClusterCausesNoFallback(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		r.fail(kmsg.FindCoordinator, "", kerr.CoordinatorNotAvailable)
 		time.AfterFunc(coordinatorTime, func() { r.SetHook(nil) })
@@ -281,7 +281,7 @@ func TestSlowNewClusterCausesNoFallback(t *testing.T) {
 
 func TestRefusedIdempotenceIsShownAndTriedAgain(t *testing.T) {
 	for _, atProduce := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 30)
 			r.fail(kmsg.InitProducerID, "", kerr.ClusterAuthorizationFailed)
 			if atProduce {
@@ -307,7 +307,7 @@ func TestRefusedIdempotenceIsShownAndTriedAgain(t *testing.T) {
 func TestCursorTopicIsCreatedWithinAPolicy(t *testing.T) {
 	for _, setting := range []string{"min.cleanable.dirty.ratio", "segment.bytes", "segment.ms", "num.partitions"} {
 		for _, code := range []*kerr.Error{kerr.PolicyViolation, kerr.InvalidConfig} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				r, ms, notes := newRig(t), forwardtest.Spooled(0, 2), new(forwardtest.NoteStore)
 				r.fail(kmsg.CreateTopics, setting, code)
 				for i := range ms { // the second driver checks the topic
@@ -325,7 +325,7 @@ func TestCursorTopicIsCreatedWithinAPolicy(t *testing.T) {
 func TestSingleReadingCostsLittleMoreThanWithLibrdkafka(t *testing.T) {
 	const librdkafka = 289 // bytes of a request with a key, and of its response
 	for given, clientID := range map[string]string{"": "sluice-plant-1", "own": "own"} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 200)
 			r.SetHook(func(key kmsg.Key, name string) int16 {
 				if name == CursorTopic || key == kmsg.FindCoordinator {
@@ -360,7 +360,7 @@ func TestTokenNeedsTLSOrAChoice(t *testing.T) {
 
 func TestMarkerOfAnAbandonedTransactionHidesNoLoss(t *testing.T) {
 	for failing, code := range map[kmsg.Key]*kerr.Error{kmsg.Produce: kerr.NotEnoughReplicas, kmsg.EndTxn: kerr.CoordinatorNotAvailable} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms, other := newRig(t), forwardtest.Spooled(0, 1), forward.Source{Topic: orders.Topic, Queue: 1}
 			r.CreateTopic("shared", 1, false)
 			d := r.start(new(forwardtest.NoteStore), "shared")
@@ -383,7 +383,7 @@ func TestMarkerOfAnAbandonedTransactionHidesNoLoss(t *testing.T) {
 }
 
 func TestLossIsSavedBeforeAnotherQueueRefillsThePartition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms, notes := newRig(t), forwardtest.Spooled(0, 11), new(forwardtest.NoteStore)
 		r.CreateTopic("shared", 1, false)
 		d := r.startWith(notes.Open("edge"), Options{NoTransactions: true, Topic: "shared"})
@@ -404,7 +404,7 @@ func TestLossIsSavedBeforeAnotherQueueRefillsThePartition(t *testing.T) {
 }
 
 func TestProducerIDOfARestoredClusterIsNotUsedTwice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		d, restore := r.startIdempotent(), r.BackUp()
 		var batches [2]batch
@@ -426,7 +426,7 @@ func TestProducerIDOfARestoredClusterIsNotUsedTwice(t *testing.T) {
 }
 
 func TestRetryDoesNotOutlastARenameAndItsRollBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms, all := newRig(t), forwardtest.Spooled(0, 5), func(forward.Source) bool { return true }
 		d, renamed := r.startIdempotent(), r.startIdempotent()
 		r.sendFailing(d, ms, kmsg.Produce, kerr.NotEnoughReplicas)

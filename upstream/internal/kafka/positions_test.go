@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -62,7 +63,7 @@ func TestLossWhileTheSidecarIsDownIsRepaired(t *testing.T) {
 	for _, transactions := range []bool{true, false} {
 		for _, partitions := range []int32{0, 1, 4} { // of the topic that is created again; 0 restores it
 			t.Run(fmt.Sprint(transactions, partitions), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
 					r, ms, notes := newRig(t), forwardtest.Spooled(0, 20), new(forwardtest.NoteStore)
 					if !transactions {
 						r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed)
@@ -95,7 +96,7 @@ func TestLossWhileTheSidecarIsDownIsRepaired(t *testing.T) {
 }
 
 func TestAnotherQueueDoesNotHideALoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, notes := newRig(t), new(forwardtest.NoteStore)
 		r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed)
 		r.sendAndSave(notes, keyed(forwardtest.Spooled(0, 10)))
@@ -110,7 +111,7 @@ func TestAnotherQueueDoesNotHideALoss(t *testing.T) {
 }
 
 func TestUnacknowledgedRecordsDoNotHideALoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms, notes := newRig(t), forwardtest.Spooled(0, 30), new(forwardtest.NoteStore)
 		r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed)
 		d, restore := r.start(notes, ""), r.BackUp("orders")
@@ -127,7 +128,7 @@ func TestUnacknowledgedRecordsDoNotHideALoss(t *testing.T) {
 }
 
 func TestLossOfARetryIsRepaired(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms := newRig(t), forwardtest.Spooled(0, 30)
 		r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed)
 		d := r.start(new(forwardtest.NoteStore), "")
@@ -146,7 +147,7 @@ func TestLossOfARetryIsRepaired(t *testing.T) {
 }
 
 func TestLossInOnePartitionHasTheOthersChecked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms := newRig(t), keyed(forwardtest.Spooled(0, 30))
 		d := r.start(new(forwardtest.NoteStore), "")
 		next := 20
@@ -168,7 +169,7 @@ func TestLossInOnePartitionHasTheOthersChecked(t *testing.T) {
 
 func TestLossFromBeforeAReplayIsRepaired(t *testing.T) {
 	for _, replayedTo := range []int{10, 20} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 20)
 			d := r.start(new(forwardtest.NoteStore), "")
 			forwardtest.SendAll(t, d, ms)
@@ -186,7 +187,7 @@ func TestLossFromBeforeAReplayIsRepaired(t *testing.T) {
 
 func TestPositionsHoldOnlyInTheirCluster(t *testing.T) {
 	for id, lostTo := range map[string]int64{"cluster": 10, "another": 0} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, notes := newRig(t), new(forwardtest.NoteStore)
 			r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed) // no cursor shows the loss
 			r.sendAndSave(notes, forwardtest.Spooled(0, 10))
@@ -200,7 +201,7 @@ func TestPositionsHoldOnlyInTheirCluster(t *testing.T) {
 }
 
 func TestSavedPositionsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const savedPartitions = 64
 		r, ms := newRig(t), keyed(forwardtest.Spooled(0, 4000))
 		r.CreateTopic("orders", 2*savedPartitions, false)

@@ -4,20 +4,20 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 func TestOnlyTheRefusedPartitionIsSentAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r := newRig(t)
 		d := r.start(new(forwardtest.NoteStore), "")
 		d.fallBack(new(forbiddenError))
@@ -41,7 +41,7 @@ func TestOnlyTheRefusedPartitionIsSentAgain(t *testing.T) {
 }
 
 func TestAThrottleTimeIsNoTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const throttle = 25 * time.Second
 		network, began := memnet.New(), time.Now()
 		r := &rig{kafkatest.Start(t, network, kafkatest.Options{ID: "cluster", Topics: []string{"orders"}, Throttle: throttle}), t, network}

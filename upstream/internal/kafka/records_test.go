@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -29,7 +29,7 @@ func TestKeysHashAsInJava(t *testing.T) {
 }
 
 func TestRecordHasKeyHeadersAndThePlainBody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		r, ms := newRig(t), forwardtest.Spooled(0, 1)
 		r.CreateTopic("edge.edge.orders.a_b", 3, false)
 		m := &ms[0]
@@ -75,7 +75,7 @@ func TestOnlyTheBadMessagesAreRejected(t *testing.T) {
 		"damaged body":    {"orders", func(m *message.Message) { m.SysFlag = message.Compressed }},
 	} {
 		for _, transactions := range []bool{true, false} {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				r, ms := newRig(t), forwardtest.Spooled(0, 60)
 				if r.CreateTopic("compacted", 1, true); !transactions {
 					r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed)
@@ -100,7 +100,7 @@ func TestOnlyTheBadMessagesAreRejected(t *testing.T) {
 
 func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
 	for _, key := range []kmsg.Key{kmsg.Metadata, kmsg.AddPartitionsToTxn, kmsg.Produce} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 60)
 			r.CreateTopic("secret", 2, false)
 			r.fail(key, "secret", kerr.TopicAuthorizationFailed)
@@ -142,7 +142,7 @@ func TestFailuresOfATopicAreTransient(t *testing.T) {
 		{kmsg.Produce, kerr.CorruptMessage, "CORRUPT_MESSAGE"},
 		{kmsg.Produce, kerr.InvalidTimestamp, "INVALID_TIMESTAMP"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 1)
 			r.fail(c.key, "orders", c.code)
 			d := r.start(new(forwardtest.NoteStore), "")

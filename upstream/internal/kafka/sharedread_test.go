@@ -6,11 +6,12 @@ import (
 	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // Reads take turns, so one for each source would delay a start by that many round trips.
 func TestSourcesThatOpenTogetherShareOneRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		d := newRig(t).start(new(forwardtest.NoteStore), "")
 		forwardtest.SendAll(t, d, forwardtest.Spooled(0, 1))
 		for range 2 { // an earlier read does not count

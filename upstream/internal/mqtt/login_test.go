@@ -5,7 +5,6 @@ import (
 	"net"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
@@ -41,7 +40,7 @@ func (r redirected) Dial(ctx context.Context, _ string) (net.Conn, error) {
 }
 
 func TestAWSGetsOneConnectASecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network, last := memnet.New(), time.Time{}
 		server := mqtttest.Start(t, network, mqtttest.Config{Reject: func(byte, string) ([]byte, bool) {
 			if time.Since(last) < time.Second {

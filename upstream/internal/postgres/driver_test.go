@@ -75,7 +75,7 @@ func (c *cuttingConn) Read(b []byte) (int, error) {
 
 // simulate runs a test in virtual time, with a server and a driver that has stored ten rows.
 func simulate(t *testing.T, test func(t *testing.T, s *pgtest.Server, d *Driver, network *cuttingNetwork)) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		network := &cuttingNetwork{Network: memnet.New(), t: t}
 		s := pgtest.Start(t, network)
 		d := start(t, new(forwardtest.NoteStore), Options{URL: s.URL(), Table: "readings", Network: network})

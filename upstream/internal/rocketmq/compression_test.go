@@ -3,10 +3,10 @@ package rocketmq
 import (
 	"bytes"
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -28,7 +28,7 @@ func sendCompressed(t *testing.T, s forwardtest.Sender, from int, kind forward.C
 }
 
 func TestPlainSendsCompressByRocketMQsFlags(t *testing.T) {
-	synctest.Test(t, testPlainSendsCompressByRocketMQsFlags)
+	fixture.Bubble(t, testPlainSendsCompressByRocketMQsFlags)
 }
 
 func testPlainSendsCompressByRocketMQsFlags(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -81,7 +80,7 @@ func TestADayOfRejectedLogins(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				var fullHandshakes atomic.Int64
 				s, err := New(rejectingCluster(t, &fullHandshakes))
 				if err != nil {

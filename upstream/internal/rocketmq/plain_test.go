@@ -12,13 +12,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/client/clienttest"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -230,7 +230,7 @@ func padded(ms []message.Message, size int) []message.Message {
 
 func runInBubble(t *testing.T, name string, test func(*testing.T)) {
 	t.Helper()
-	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+	t.Run(name, func(t *testing.T) { fixture.Bubble(t, test) })
 }
 
 func TestPlainSendDeliversEmptyBodies(t *testing.T) {
@@ -259,7 +259,7 @@ func TestPlainSendDeliversEmptyBodies(t *testing.T) {
 }
 
 func TestPlainSendDeliversPropertiesThatAreNotText(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a := startApache(t, apacheConfig{})
 		ms := []message.Message{withProperties(0, "raw", "\xff"), withProperties(1, "raw", "\xff", "DELAY", "1")}
 		sendAll(t, a.sender, ms)
@@ -356,7 +356,7 @@ func TestPlainSendRejectsNothingDuringAnOutage(t *testing.T) {
 }
 
 func TestPlainSendSplitsOversizedBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a, ms := startApache(t, apacheConfig{maxBody: 2000}), padded(spooled(0, 1000), 300)
 		padded(ms[500:501], 2000) // fits only without the overhead of a batch
 		sendAll(t, a.sender, ms)
@@ -378,7 +378,7 @@ func TestPlainSendSplitsOversizedBatches(t *testing.T) {
 }
 
 func TestPlainSendSplitsABatchAfterAnUnknownException(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a, ms := startApache(t, apacheConfig{}), padded(spooled(0, 100), 1000)
 		a.cluster.Control(protocol.SendBatchMessage, func(r clienttest.Request) clienttest.Verdict {
 			if len(r.Command.Body) > 10000 {
@@ -416,7 +416,7 @@ func TestPlainSendWastesLittleOnRejectedMessages(t *testing.T) {
 }
 
 func TestPlainSendCountsDelaysFromAcceptance(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a, due := startApache(t, apacheConfig{}), millisIn(time.Minute)
 		ms := []message.Message{
 			withProperties(0, "DELAY", "5"), withProperties(1, "TIMER_DELAY_SEC", "60"),
@@ -480,7 +480,7 @@ func TestPlainSendReturnsMessagesThatTheBrokerCannotDelay(t *testing.T) {
 }
 
 func TestPlainSendHoldsSingleDelayedMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a := startApache(t, apacheConfig{failure: &protocol.Error{Code: protocol.SystemError, Remark: "timer message is under flow control"}})
 		a.expectHeld(t, dueIn(0, time.Hour))
 		a.configure(apacheConfig{})
@@ -563,7 +563,7 @@ func (c slowWriter) Write(p []byte) (int, error) {
 }
 
 func TestPlainSendCrossesASlowLinkOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		cluster := clienttest.NewOn(t, wrappedNetwork{memnet.New(), func(c net.Conn) net.Conn { return slowWriter{c} }}, 1, 1)
 		cluster.Broker("broker-a").CreateTopic("orders", 1)
 		s, b := rocketMQ(t, cluster, Options{}), orders(0, padded(spooled(0, 1), 4_000_000))
@@ -579,7 +579,7 @@ func TestPlainSendCrossesASlowLinkOnce(t *testing.T) {
 }
 
 func TestPlainSendKeepsNoStateForQuietQueues(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		a := startApache(t, apacheConfig{})
 		sendAll(t, a.sender, spooled(0, 10))
 		if n := len(a.sender.plain.queues.queues); n != 0 {

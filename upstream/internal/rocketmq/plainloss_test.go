@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/client/clienttest"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -252,7 +253,7 @@ func TestPlainLossIsFoundAndBounded(t *testing.T) {
 }
 
 func TestPlainLossIsRepairedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		f, source := newLossFixture(t), forward.Source{Topic: "orders"}
 		f.send(0, spooled(0, 20))
 		f.restore(13)
@@ -449,7 +450,7 @@ func TestPlainLossInABrokerOffTheRoute(t *testing.T) {
 }
 
 func TestSavePositionsDoesNotWaitForAPlainSend(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		f := newLossFixture(t)
 		f.send(0, spooled(0, 10))
 		f.ledger.WithState(forward.Source{Topic: "orders"}, func(state *forward.State) { // as a send that waits for its response
@@ -462,7 +463,7 @@ func TestSavePositionsDoesNotWaitForAPlainSend(t *testing.T) {
 }
 
 func TestIdleQueuesCostOneRequestPerKeepAlive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		const queues, passes = 8, 5
 		f := newLossFixture(t)
 		f.broker.CreateTopic("orders", queues)

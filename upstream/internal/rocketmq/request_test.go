@@ -2,15 +2,15 @@ package rocketmq
 
 import (
 	"testing"
-	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // After a refused plain send the core offers one message, also if the route now leads to a Sluice broker.
 func TestIdempotentRequestHasOnlyTheOfferedMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		cluster, _ := oneQueue(t)
 		d, b := rocketMQ(t, cluster, Options{}), forwardtest.Orders(0, forwardtest.Spooled(0, 5))
 		st := d.Ledger().State(b.Source, 0)

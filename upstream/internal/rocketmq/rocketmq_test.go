@@ -6,15 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client/clienttest"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -41,7 +42,7 @@ func oneQueue(t *testing.T) (*clienttest.Cluster, *clienttest.Broker) {
 }
 
 func TestRocketMQKeepsMessagesAsTheyAre(t *testing.T) {
-	synctest.Test(t, testRocketMQKeepsMessagesAsTheyAre)
+	fixture.Bubble(t, testRocketMQKeepsMessagesAsTheyAre)
 }
 
 func testRocketMQKeepsMessagesAsTheyAre(t *testing.T) {
@@ -76,7 +77,7 @@ func testRocketMQKeepsMessagesAsTheyAre(t *testing.T) {
 	}
 }
 
-func TestRocketMQCutsBatchesBySize(t *testing.T) { synctest.Test(t, testRocketMQCutsBatchesBySize) }
+func TestRocketMQCutsBatchesBySize(t *testing.T) { fixture.Bubble(t, testRocketMQCutsBatchesBySize) }
 
 func testRocketMQCutsBatchesBySize(t *testing.T) {
 	cluster, b := oneQueue(t)
@@ -104,7 +105,7 @@ func testRocketMQCutsBatchesBySize(t *testing.T) {
 }
 
 func TestRocketMQSendsAloneWhatMustNotShareARequest(t *testing.T) {
-	synctest.Test(t, testRocketMQSendsAloneWhatMustNotShareARequest)
+	fixture.Bubble(t, testRocketMQSendsAloneWhatMustNotShareARequest)
 }
 
 func testRocketMQSendsAloneWhatMustNotShareARequest(t *testing.T) {
@@ -112,7 +113,7 @@ func testRocketMQSendsAloneWhatMustNotShareARequest(t *testing.T) {
 	s := rocketMQ(t, cluster, Options{})
 	ms := spooled(0, 12)
 	ms[2].SetProperty(message.PropertyDelay, "3")
-	ms[3].SetProperty(message.PropertyTimerDeliverMillis, "1800000000000")
+	ms[3].SetProperty(message.PropertyTimerDeliverMillis, strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10))
 	for i := 6; i < 8; i++ { // as compressed and stored before
 		ms[i].SysFlag = message.Compressed | message.CompressionZstd | message.BornHostV6
 	}
@@ -137,7 +138,7 @@ func testRocketMQSendsAloneWhatMustNotShareARequest(t *testing.T) {
 }
 
 func TestRocketMQWithoutUniqueKeyUsesTheSameOneEachTime(t *testing.T) {
-	synctest.Test(t, testRocketMQWithoutUniqueKeyUsesTheSameOneEachTime)
+	fixture.Bubble(t, testRocketMQWithoutUniqueKeyUsesTheSameOneEachTime)
 }
 
 func testRocketMQWithoutUniqueKeyUsesTheSameOneEachTime(t *testing.T) {
@@ -176,7 +177,7 @@ func TestRocketMQAcceptsAPrefixWhereverItFails(t *testing.T) {
 	for _, f := range failures {
 		for position := range frames {
 			t.Run(fmt.Sprintf("%s at request %d", f.name, position), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
 					cluster, b := oneQueue(t)
 					s := rocketMQ(t, cluster, Options{MaxBatchBytes: 4 << 10, Timeout: 2 * time.Second})
 					var requests atomic.Int32
@@ -217,7 +218,7 @@ func TestRocketMQAcceptsAPrefixWhereverItFails(t *testing.T) {
 }
 
 func TestRocketMQCountsAnswers10To12AsStored(t *testing.T) {
-	synctest.Test(t, testRocketMQCountsAnswers10To12AsStored)
+	fixture.Bubble(t, testRocketMQCountsAnswers10To12AsStored)
 }
 
 func testRocketMQCountsAnswers10To12AsStored(t *testing.T) {
@@ -234,7 +235,7 @@ func testRocketMQCountsAnswers10To12AsStored(t *testing.T) {
 }
 
 func TestRocketMQKeepsOrderUnderRandomFailures(t *testing.T) {
-	synctest.Test(t, testRocketMQKeepsOrderUnderRandomFailures)
+	fixture.Bubble(t, testRocketMQKeepsOrderUnderRandomFailures)
 }
 
 func testRocketMQKeepsOrderUnderRandomFailures(t *testing.T) {
@@ -267,7 +268,7 @@ func TestRocketMQFindsTheIllegalMessage(t *testing.T) {
 	const count = 500
 	for _, bad := range []int{0, 1, 250, 498, 499} {
 		t.Run(fmt.Sprint(bad), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				cluster, b := oneQueue(t)
 				s := rocketMQ(t, cluster, Options{})
 				refuse := func(r clienttest.Request) clienttest.Verdict {
@@ -305,7 +306,7 @@ func TestRocketMQFindsTheIllegalMessage(t *testing.T) {
 }
 
 func TestRocketMQLearnsWhatSizeTheBrokerTakes(t *testing.T) {
-	synctest.Test(t, testRocketMQLearnsWhatSizeTheBrokerTakes)
+	fixture.Bubble(t, testRocketMQLearnsWhatSizeTheBrokerTakes)
 }
 
 func testRocketMQLearnsWhatSizeTheBrokerTakes(t *testing.T) {
@@ -331,7 +332,7 @@ func testRocketMQLearnsWhatSizeTheBrokerTakes(t *testing.T) {
 	}
 }
 
-func TestRocketMQMapsQueuesByNumber(t *testing.T) { synctest.Test(t, testRocketMQMapsQueuesByNumber) }
+func TestRocketMQMapsQueuesByNumber(t *testing.T) { fixture.Bubble(t, testRocketMQMapsQueuesByNumber) }
 
 func testRocketMQMapsQueuesByNumber(t *testing.T) {
 	cluster := clienttest.NewOn(t, memnet.New(), 1, 2)
@@ -370,7 +371,7 @@ func testRocketMQMapsQueuesByNumber(t *testing.T) {
 }
 
 func TestRocketMQHasOneRequestUnderWayPerUpstreamQueue(t *testing.T) {
-	synctest.Test(t, testRocketMQHasOneRequestUnderWayPerUpstreamQueue)
+	fixture.Bubble(t, testRocketMQHasOneRequestUnderWayPerUpstreamQueue)
 }
 
 func testRocketMQHasOneRequestUnderWayPerUpstreamQueue(t *testing.T) {
@@ -405,7 +406,7 @@ func testRocketMQHasOneRequestUnderWayPerUpstreamQueue(t *testing.T) {
 }
 
 func TestRocketMQTopicsAreCreatedByTheirFirstMessage(t *testing.T) {
-	synctest.Test(t, testRocketMQTopicsAreCreatedByTheirFirstMessage)
+	fixture.Bubble(t, testRocketMQTopicsAreCreatedByTheirFirstMessage)
 }
 
 func testRocketMQTopicsAreCreatedByTheirFirstMessage(t *testing.T) {
@@ -429,7 +430,7 @@ func testRocketMQTopicsAreCreatedByTheirFirstMessage(t *testing.T) {
 }
 
 func TestRocketMQFindsTheTopicWhereItIsNow(t *testing.T) {
-	synctest.Test(t, testRocketMQFindsTheTopicWhereItIsNow)
+	fixture.Bubble(t, testRocketMQFindsTheTopicWhereItIsNow)
 }
 
 func testRocketMQFindsTheTopicWhereItIsNow(t *testing.T) {
@@ -447,7 +448,7 @@ func testRocketMQFindsTheTopicWhereItIsNow(t *testing.T) {
 }
 
 func TestRocketMQOutlivesARestartOfTheBroker(t *testing.T) {
-	synctest.Test(t, testRocketMQOutlivesARestartOfTheBroker)
+	fixture.Bubble(t, testRocketMQOutlivesARestartOfTheBroker)
 }
 
 func testRocketMQOutlivesARestartOfTheBroker(t *testing.T) {
@@ -474,7 +475,7 @@ func testRocketMQOutlivesARestartOfTheBroker(t *testing.T) {
 }
 
 func TestRocketMQSendEndsWithItsContext(t *testing.T) {
-	synctest.Test(t, testRocketMQSendEndsWithItsContext)
+	fixture.Bubble(t, testRocketMQSendEndsWithItsContext)
 }
 
 func testRocketMQSendEndsWithItsContext(t *testing.T) {

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/internal/cluster/controller/admin"
 	"github.com/sluicemq/sluice/internal/cluster/election"
+	testfixture "github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
@@ -33,7 +33,7 @@ func replica(id int64, master, inSync, alive bool) election.ReplicaStatus {
 }
 
 func withFixture(t *testing.T, test func(*fixture)) {
-	synctest.Test(t, func(t *testing.T) {
+	testfixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		f := &fixture{t: t, client: remoting.NewClient(remoting.ClientOptions{Network: network}), status: controller.Status{
 			ID: "a", Leader: "a", LeaderAdmin: "a:9878", Voters: []controller.Voter{{ID: "a", AdminAddress: "a:9878"}, {ID: "b", AdminAddress: "b:9878"}},

@@ -4,15 +4,15 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
 func TestRecreatedTopicsGetOnlyTheirNewMessages(t *testing.T) {
 	for _, live := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := startMaster(t)
 			m.edit(func() {
 				for _, queue := range []int32{0, 1, 3, 0, 1} {
@@ -49,7 +49,7 @@ func TestRecreatedTopicsGetOnlyTheirNewMessages(t *testing.T) {
 }
 
 func TestRestartOfAnExpiredQueueKeepsTheOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() {
 			m.log.add(t, "orders", 0, "first")
@@ -74,7 +74,7 @@ func TestRestartOfAnExpiredQueueKeepsTheOthers(t *testing.T) {
 }
 
 func TestOnlyTopicsThatTheMasterDeletedAreDeleted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() {
 			for _, topic := range []string{"orders", "unlisted", "deleted"} {
@@ -94,7 +94,7 @@ func TestOnlyTopicsThatTheMasterDeletedAreDeleted(t *testing.T) {
 
 // A complete slave may be promoted at once, so no later poll can be relied on.
 func TestCompleteSlaveHasNoDeletedTopic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() {
 			m.log.add(t, "deleted", 0, "message")
@@ -121,7 +121,7 @@ func TestCompleteSlaveHasNoDeletedTopic(t *testing.T) {
 
 // Apache sends a record to its slaves before it is in its queue, which until then looks deleted.
 func TestTopicNewerThanTheTablesIsNotDeleted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() { m.log.add(t, "orders", 0, "message"); m.sendLimit = 1 })
 		s := newSlave(t, m)
@@ -140,7 +140,7 @@ func TestTopicNewerThanTheTablesIsNotDeleted(t *testing.T) {
 }
 
 func TestSlaveIsIncompleteWhileItCannotAskAboutDeletions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() {
 			m.log.add(t, "deleted", 0, "message")

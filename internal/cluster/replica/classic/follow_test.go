@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 	"github.com/sluicemq/sluice/spool"
@@ -125,7 +126,7 @@ func TestFollowCopiesTheWholeHistory(t *testing.T) {
 		start, frameBytes int64
 	}{{0, 0, 1000}, {1, 0, 7}, {200, 0, 32 << 10}, {200, 0, 333}, {200, 2 * testSegment, testSegment}} {
 		t.Run(fmt.Sprint(tt), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
 				m := startMaster(t)
 				m.edit(func() { m.log.fill(t, "orders", tt.messages); m.start, m.frameBytes = tt.start, tt.frameBytes })
 				s := newSlave(t, m)
@@ -144,7 +145,7 @@ func TestFollowCopiesTheWholeHistory(t *testing.T) {
 }
 
 func TestFollowResumesAtASegmentEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() { m.log.fill(t, "orders", 100); m.sendLimit = testSegment - 1 })
 		s := newSlave(t, m)
@@ -159,7 +160,7 @@ func TestFollowResumesAtASegmentEnd(t *testing.T) {
 }
 
 func TestFollowDerivesTheOtherAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() { m.log.fill(t, "orders", 3) })
 		for _, addresses := range [][2]string{{haAddress, ""}, {"", brokerAddress}} {
@@ -185,7 +186,7 @@ func TestDifferentSettingsStopTheSlave(t *testing.T) {
 		{"brokerName", "broker-b", "broker-a"},
 		{"enableControllerMode", "true", "false"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := startMaster(t)
 			m.edit(func() { m.log.fill(t, "orders", 3) })
 			s := newSlave(t, m)
@@ -210,7 +211,7 @@ func TestUnsupportedTopicsStopTheSlave(t *testing.T) {
 			m.topics["odd"] = protocol.TopicConfig{TopicName: "odd", Attributes: map[string]string{"cleanup.policy": "COMPACTION"}}
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := startMaster(t)
 			m.edit(func() { m.log.fill(t, "orders", 3) })
 			s := newSlave(t, m)
@@ -227,7 +228,7 @@ func TestUnsupportedTopicsStopTheSlave(t *testing.T) {
 }
 
 func TestSlaveCopiesStaticTopics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() {
 			m.log.fill(t, "orders", 3)
@@ -249,7 +250,7 @@ func TestSlaveCopiesStaticTopics(t *testing.T) {
 
 func TestAnotherLogStopsTheSlave(t *testing.T) {
 	for name, messages := range map[string]int{"shorter": 2, "as long": 3, "longer": 100} {
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := startMaster(t)
 			m.edit(func() { m.log.fill(t, "orders", 3) })
 			s := newSlave(t, m)
@@ -272,7 +273,7 @@ func TestAnotherLogStopsTheSlave(t *testing.T) {
 }
 
 func TestDiscardReplacesAnotherLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() { m.log.fill(t, "orders", 30) })
 		s := newSlave(t, m)
@@ -285,7 +286,7 @@ func TestDiscardReplacesAnotherLog(t *testing.T) {
 }
 
 func TestEmptySlaveAdoptsACorrectedSegmentSize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m, dir := startMaster(t), t.TempDir()
 		m.edit(func() { m.log.fill(t, "orders", 100) })
 		wrong, err := spool.Open(spool.Options{Dir: dir, SegmentBytes: 2 * testSegment, Role: spool.Follower})
@@ -299,7 +300,7 @@ func TestEmptySlaveAdoptsACorrectedSegmentSize(t *testing.T) {
 
 func TestDamageInTheMastersLogIsNotAcknowledged(t *testing.T) {
 	for _, at := range []int64{0, 5, 30, 500} { // size, magic number, log offset, body
-		synctest.Test(t, func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) {
 			m := startMaster(t)
 			s := newSlave(t, m)
 			var damaged int64
@@ -321,7 +322,7 @@ func TestDamageInTheMastersLogIsNotAcknowledged(t *testing.T) {
 }
 
 func TestSlaveFollowsTheMastersRetention(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() { m.log.fill(t, "orders", 200) })
 		s := newSlave(t, m)
@@ -342,7 +343,7 @@ func TestSlaveFollowsTheMastersRetention(t *testing.T) {
 }
 
 func TestAcknowledgedRecordsSurviveAPowerCut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		dir := t.TempDir()
 		disk, err := faultfs.New(dir)
@@ -377,7 +378,7 @@ func TestAcknowledgedRecordsSurviveAPowerCut(t *testing.T) {
 }
 
 func TestTablesWaitForTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() {
 			m.log.fill(t, "orders", 10)
@@ -463,7 +464,7 @@ func TestPowerCutLeavesEachTableWhole(t *testing.T) {
 }
 
 func TestUsersAndRulesAreCopied(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() {
 			m.config["authenticationMetadataProvider"], m.config["authorizationMetadataProvider"] = "local", "local"

@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -110,7 +111,7 @@ func (s *scriptedSlave) wantAcks(want ...int64) {
 }
 
 func TestSlaveResumesAtAnyByte(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		sp := openLeader(t, spool.Options{})
 		offsets := appendMessages(t, sp, 15, 10_000)
 		log := rawLog(t, sp)
@@ -130,7 +131,7 @@ func TestSlaveResumesAtAnyByte(t *testing.T) {
 }
 
 func TestOnlyWholeRecordsAreAcknowledged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		sp := openLeader(t, spool.Options{SegmentBytes: 4 << 20})
 		s := connectSlave(t, sp, 0)
 		second := appendMessages(t, sp, 2, 3*frameBytes)[1]
@@ -143,7 +144,7 @@ func TestOnlyWholeRecordsAreAcknowledged(t *testing.T) {
 }
 
 func TestImpossibleOffsetsAreNotAcknowledged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		sp := openLeader(t, spool.Options{})
 		appendMessages(t, sp, 100, 1000)
 		for _, first := range []int64{-1, sp.End() + 1, 0x474554202F204854 /* "GET / HT" */} {
@@ -164,7 +165,7 @@ func TestImpossibleOffsetsAreNotAcknowledged(t *testing.T) {
 }
 
 func TestSlaveGetsOnlyFlushedBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		disk, err := faultfs.New(dir)
 		must(t, err)
@@ -187,7 +188,7 @@ func TestSlaveGetsOnlyFlushedBytes(t *testing.T) {
 }
 
 func TestIdleMasterSendsHeartbeatsAndDropsASilentSlave(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		sp := openLeader(t, spool.Options{})
 		appendMessages(t, sp, 1, 10)
 		s := connectSlave(t, sp, sp.End())

@@ -24,7 +24,7 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", fixture.Seeds[uint64](200, 12), "number of seeds to simulate")
+	seeds     = flag.Uint64("seeds", 200, "number of seeds to simulate")
 	firstSeed = flag.Uint64("first-seed", 1, "the first seed")
 	printLog  = flag.Bool("log", false, "print the log of seeds that pass too")
 )
@@ -81,7 +81,7 @@ func TestSimulation(t *testing.T) {
 		workers.Go(func() {
 			for i := taken.Add(1); i <= *seeds; i = taken.Add(1) {
 				seed := *firstSeed + i - 1
-				t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { sum.add(simulate(t, seed)) }) })
+				t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { sum.add(simulate(t, seed)) }) })
 			}
 		})
 	}
