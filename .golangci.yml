@@ -2,7 +2,7 @@ version: "2"
 linters:
   default: standard
   enable: [depguard, errorlint]
-  disable: [govet] # `make vet` runs it on all files
+  disable: [govet] # `make lint` runs it on all files
   settings:
     depguard:
       rules:

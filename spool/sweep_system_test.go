@@ -1,4 +1,4 @@
-//go:build system && !race
+//go:build sweep
 
 package spool
 
@@ -7,10 +7,11 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"testing/synctest"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
-// The tests in this file are the full sweeps. The default stage runs a sample of each.
+// The tests in this file are the full sweeps. The tests without a build tag run a sample of each.
 
 // strideUnless returns 1 if the environment variable is set, and stride otherwise.
 func strideUnless(variable string, stride int) int {
@@ -55,9 +56,9 @@ func TestPowerCut(t *testing.T) {
 	powerCuts(t, cuts)
 }
 
-func TestManyQueues(t *testing.T) { synctest.Test(t, func(t *testing.T) { manyQueues(t, 3000) }) }
+func TestManyQueues(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { manyQueues(t, 3000) }) }
 
-func TestIndexSurvives(t *testing.T) { synctest.Test(t, func(t *testing.T) { indexSurvives(t, 200) }) }
+func TestIndexSurvives(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { indexSurvives(t, 200) }) }
 
 func TestTruncationSurvivesFaults(t *testing.T) { truncationFaults(t, strideUnless("SPOOL_SWEEP", 5)) }
 

@@ -68,9 +68,11 @@ func readStages(dir fs.FS) ([]stage, error) {
 func report(stages []stage) string {
 	var b strings.Builder
 	var total results
+	var cpu float64
 	fmt.Fprintf(&b, "\n%-16s %7s %7s %7s %7s %7s\n", "stage", "wall s", "CPU s", "passed", "failed", "skipped")
 	for _, s := range stages {
 		fmt.Fprintf(&b, "%-16s %7.0f %7.0f %7d %7d %7d\n", s.name, s.wall, s.user+s.system, s.passed, s.failed, s.skipped)
+		cpu += s.user + s.system
 		total.passed += s.passed
 		total.failed += s.failed
 		total.skipped += s.skipped
@@ -79,6 +81,7 @@ func report(stages []stage) string {
 			total.timings = append(total.timings, t)
 		}
 	}
+	fmt.Fprintf(&b, "%-16s %7s %7.0f %7d %7d %7d\n", "all", "", cpu, total.passed, total.failed, total.skipped) // stages overlap
 	b.WriteString("\nslowest tests\n")
 	slices.SortStableFunc(total.timings, func(x, y timing) int { return cmp.Compare(y.seconds, x.seconds) })
 	for _, t := range total.timings[:min(slowest, len(total.timings))] {

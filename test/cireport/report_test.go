@@ -37,6 +37,7 @@ func TestReportCountsTestsAndEndsWithWhatFailed(t *testing.T) {
 stage             wall s   CPU s  passed  failed skipped
 race                 600      33       1       1       0
 test                  10       5       2       0       1
+all                           38       3       1       1
 
 slowest tests
    20 s  b TestBad (race)

@@ -14,9 +14,6 @@ import (
 const shortKills = 4
 
 func TestBrokerKeepsItsPromisesWhenKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	for _, flush := range []string{"sync", "async"} {
 		t.Run("flush "+flush, func(t *testing.T) {
 			t.Parallel()

@@ -21,9 +21,6 @@ const (
 )
 
 func TestBrokerKeepsItsPromisesWhenPowerIsCut(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	for flush, cuts := range map[string]int{"sync": 30, "async": 20} {
 		t.Run("flush "+flush, func(t *testing.T) {
 			t.Parallel()
@@ -33,9 +30,6 @@ func TestBrokerKeepsItsPromisesWhenPowerIsCut(t *testing.T) {
 }
 
 func TestSidecarKeepsItsPromisesWhenPowerIsCut(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	t.Parallel()
 	cutSidecar(t, limitUnderRace(20))
 }

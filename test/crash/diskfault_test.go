@@ -20,9 +20,6 @@ func inLog(op faultfs.Op) bool { return filepath.Base(filepath.Dir(op.Name)) == 
 // brokerOnDisk is a broker that has acknowledged messages, on a disk of its own.
 func brokerOnDisk(t *testing.T) (*disk, *harness.Server, *history.Ledger) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	t.Parallel()
 	d, l := newDisk(t), newLedger(t)
 	s := newServerIn(t, d.dir, "sync", "1MiB")

@@ -2,7 +2,7 @@
 // is under load, start it again on what it left behind, and demand every message
 // that it had acknowledged.
 //
-// The system stage has a few kills of each role in each flush mode; with the
+// The tag system has a few kills of each role in each flush mode; with the
 // build tag crash there is a loop of as many as asked for:
 //
 //	go test ./test/crash -tags system,crash -timeout 1h -run Loop -kills 200

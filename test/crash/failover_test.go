@@ -43,9 +43,6 @@ func TestSidecarPairForwardsExactlyOnce(t *testing.T) {
 }
 
 func runShortFailovers(t *testing.T, sidecar bool, kills, powerCuts []failoverRound) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	t.Parallel()
 	if harness.Race {
 		kills, powerCuts = kills[:2], powerCuts[:1]

@@ -32,9 +32,6 @@ func TestExt4ThatIsFull(t *testing.T) {
 // part of it: when it goes, sends are taken again. Last the broker is killed and
 // started while nothing at all is free.
 func fullDisk(t *testing.T, mount func(at string) error) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	harness.NeedRoot(t)
 	t.Parallel()
 	at := t.TempDir()

@@ -73,9 +73,6 @@ func (c *ackCutter) cutNext() <-chan struct{} {
 }
 
 func TestHTTPInputReceivesOnceAcrossKillsAndCuts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	t.Parallel()
 	const settings = "max_message: 256KiB, store: {segment: 1MiB, max_bytes: 16GiB}"
 	forwardTo := func(address string) string {

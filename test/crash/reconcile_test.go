@@ -17,9 +17,6 @@ import (
 )
 
 func TestReconcileFindsAllAfterAnUpstreamLostItsDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	t.Parallel()
 	dir := t.TempDir()
 	s := harness.NewServer(t, dir, "max_message: 16KiB, store: {segment: 1MiB, index: false}")

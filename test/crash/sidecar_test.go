@@ -12,9 +12,6 @@ import (
 )
 
 func TestSidecarKeepsItsPromisesWhenKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	for _, flush := range []string{"sync", "async"} {
 		t.Run("flush "+flush, func(t *testing.T) {
 			t.Parallel()
@@ -93,9 +90,6 @@ func killSidecar(t *testing.T, flush string, kills []victim, most int) {
 // small that it deletes all the time, and is at its limit while the upstream is
 // away.
 func TestFullSidecarDeletesOnlyWhatIsForwarded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	t.Parallel()
 	killFullSidecar(t, []victim{theSidecar, theUpstream, both, theSidecar}, 3000)
 }

@@ -23,9 +23,6 @@ type host struct {
 }
 
 func newHost(t *testing.T) *host {
-	if testing.Short() {
-		t.Skip("starts the binary")
-	}
 	dir := socketstest.Dir(t)
 	h := &host{harness.Edge{RocketMQ: harness.FreeAddr(t), HTTP: harness.FreeAddr(t)}, dir + "/rocketmq.sock", dir + "/http.sock"}
 	h.Config = harness.WriteConfig(t, "sidecar", `

@@ -54,9 +54,6 @@ func startSingleSite(t *testing.T) *mqttSite {
 
 // startPairSite starts a pair. After a crash the slave is promoted, and the old master returns as its slave.
 func startPairSite(t *testing.T) *mqttSite {
-	if testing.Short() {
-		t.Skip("starts the binary")
-	}
 	pair := harness.NewSidecarPair(t, [2]string{t.TempDir(), t.TempDir()}, harness.FreeAddr(t))
 	master, slave, s := pair[0], pair[1], new(mqttSite)
 	addresses := map[*harness.Replica]string{master: harness.FreeAddr(t), slave: harness.FreeAddr(t)}

@@ -42,9 +42,6 @@ type mosquitto struct {
 
 // startMosquitto starts a server whose first listener is the subscriber's. settings follow that.
 func startMosquitto(t *testing.T, settings string) *mosquitto {
-	if testing.Short() {
-		t.Skip("starts the binary")
-	}
 	m := &mosquitto{t: t, address: harness.FreeAddr(t)}
 	// Changing the user would cancel the signal that ends it with the test.
 	m.config = harness.WriteConfig(t, "mosquitto", "user root\nper_listener_settings true\nset_tcp_nodelay true\n%s\nallow_anonymous true\n%s\n", listener(m.address), settings)

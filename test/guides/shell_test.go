@@ -40,9 +40,6 @@ type shell struct {
 
 // startShell starts a session. It ends with the test, and so do all processes that it has started.
 func startShell(t *testing.T) *shell {
-	if testing.Short() {
-		t.Skip("starts the binary")
-	}
 	pipe, inherited, err := os.Pipe()
 	fixture.Must(t, err)
 	s := &shell{t: t, dir: t.TempDir(), outputs: t.TempDir(), pipe: pipe, codes: bufio.NewReader(pipe)}

@@ -3,7 +3,6 @@
 package harness
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"testing"
@@ -20,10 +19,6 @@ var binary string
 // Main builds the binary and runs the tests of a package. The result is for
 // os.Exit.
 func Main(m *testing.M) int {
-	flag.Parse()
-	if testing.Short() {
-		return m.Run()
-	}
 	dir, err := os.MkdirTemp("", "sluice-test-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
@@ -87,7 +88,7 @@ func mqadminOnce(t *testing.T, home string, args ...string) (string, error) {
 // TestMqadminManagesUsersAndRules: with the commands of 5.4.0, and what they set counts for
 // stock clients that sign.
 func TestMqadminManagesUsersAndRules(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	namesrv, broker, home := startGuarded(t)
 	for _, step := range []struct{ command, want string }{

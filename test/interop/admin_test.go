@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -109,7 +110,7 @@ var adminDiffers = map[string][]string{
 // Apache's mqadmin against its own servers and ours, in the same state and with a consumer
 // connected: it prints the same.
 func TestAdminToolSeesNoDifference(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	var output [2]map[string][]string
 	for i, servers := range []func(*testing.T) *cluster{startSluiceCluster, startApache} {

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"strconv"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // The programs of this directory do what they should against the servers they
 // were made for: what fails elsewhere is then ours.
 func TestClientsAgainstApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	c := startApache(t)
 	exchange(t, c.namesrv, c.namesrv)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -105,6 +106,7 @@ const (
 // The same questions, in the same order, to fresh servers of both kinds: the
 // answers must have the same code, fields and shape of body.
 func TestAnswersAreApaches(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	apache, ours := startApache(t), startSluiceCluster(t)
 	for _, q := range questions() {

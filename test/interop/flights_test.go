@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // dataset returns a file of the npm package vega-datasets, fetched once.
@@ -60,7 +62,7 @@ func TestFlightsInOrderAcrossAnOutage(t *testing.T) {
 
 // The same with ten times as many, in batches.
 func TestManyFlightsAcrossAnOutage(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	file := dataset(t, "flights-200k.json")
 	outage(t, "ManyFlights", records(t, file), "--file", file, "--batch", "32")
 }

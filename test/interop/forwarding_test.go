@@ -16,6 +16,7 @@ import (
 	"time"
 
 	rocketmq "github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -213,6 +214,7 @@ func inFuture(d time.Duration) time.Time { return time.UnixMilli(time.Now().Add(
 
 // The responses that the fake in upstream/plain_test.go gives come from the real broker and proxy here.
 func TestForwardingToApache(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	a := startApacheUpstream(t, "apache540")
 	proxy := a.startProxy(t)
@@ -245,7 +247,7 @@ func TestForwardingToApache(t *testing.T) {
 
 // Apache 4.9 stores a message with a timer property and delivers it at once.
 func TestForwardingToApache4(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	a := startApacheUpstream(t, "apache497")
 	t.Run("invalid messages", func(t *testing.T) { testInvalidMessages(t, a.forwardTo(t, a.namesrv, "")) })
@@ -254,7 +256,7 @@ func TestForwardingToApache4(t *testing.T) {
 }
 
 func TestForwardingToApacheWithAuthentication(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	a := startApacheUpstream(t, "apache540", "authenticationEnabled=true",
 		"authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",

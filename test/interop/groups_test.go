@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -59,6 +60,7 @@ func (o operator) await(line, text string) {
 
 // TestOperatorCommandsAtApache runs the topic, group, cluster, user and acl commands against Apache's servers, with Java consumers.
 func TestOperatorCommandsAtApache(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := startApacheWith(t, []string{"SERVERS=apache540", "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1"}, dir,

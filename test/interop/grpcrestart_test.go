@@ -22,6 +22,7 @@ import (
 // TestGRPCRollingRestart restarts two brokers behind nginx in turn, while Java and Python clients send and consume.
 // Every group must get each acknowledged message, and an ordered group must get each message group in order.
 func TestGRPCRollingRestart(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	const queuesPerBroker = 2
 	drivers := []*grpcDriver{startGRPCDriver(t, "java"), startGRPCDriver(t, "python")}

@@ -26,14 +26,6 @@ const (
 	pollTime = 20 * time.Millisecond
 )
 
-// long marks a test that there is no time for in a check of every change.
-func long(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("long: make interop runs it")
-	}
-}
-
 func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
 
 // eventually asks until ready answers nil. It is for servers that announce

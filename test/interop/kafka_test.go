@@ -98,6 +98,7 @@ func readText(t *testing.T, path string) string {
 }
 
 func TestForwardingToKafka(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	k := startKafka(t)
 	t.Run("first start", k.testFirstStart)

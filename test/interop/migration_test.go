@@ -128,11 +128,10 @@ func migration(t *testing.T) {
 	slave.argv = append(slave.argv, "--set", followApache)
 	slave.start(t)
 	slave.awaitLog(t, apacheLogEnd(t, master))
-	if !testing.Short() { // it verifies its last record, and resumes
-		slave.process.kill()
-		slave.start(t)
-		slave.awaitLog(t, apacheLogEnd(t, master))
-	}
+	// After a kill, the slave verifies its last record, and resumes.
+	slave.process.kill()
+	slave.start(t)
+	slave.awaitLog(t, apacheLogEnd(t, master))
 
 	// From now on, Apache responds with SEND_OK only after the slave's acknowledgement.
 	request(t, master, protocol.UpdateBrokerConfig, nil, "totalReplicas=2\ninSyncReplicas=2\n")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	goclient "github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestMixedGroupsAtSluice(t *testing.T) {
@@ -22,7 +23,7 @@ func TestMixedGroupsAtSluice(t *testing.T) {
 }
 
 func TestMixedGroupsAtApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	mixedGroups(t, startApacheAt(t, "apache540", t.TempDir(), "brokerFastFailureEnable=false"))
 }

@@ -10,13 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
 func TestPopsAtApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	pops(t, startApache(t))
 }

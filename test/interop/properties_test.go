@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -32,6 +33,7 @@ var propertyDifferences = map[string]string{
 // TestPropertiesAreApaches sends the same messages along every path of both brokers, and compares
 // the properties that consumers get.
 func TestPropertiesAreApaches(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	apache, ours := startApache(t), startSluiceCluster(t)
 	want, got := propertiesByPath(t, apache.brokerAddr(t)), propertiesByPath(t, ours.brokerAddr(t))

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
@@ -16,6 +17,7 @@ import (
 
 // A store also changes hands, in both directions, as a follower's copy that has lost an uncommitted tail.
 func TestTruncatedRawCopiesChangeHands(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	from, to := sluiceKeeper, apacheKeeper("apache540")
 	from.beforeHandOver, to.beforeHandOver = replaceByTruncatedCopy, replaceByTruncatedCopy

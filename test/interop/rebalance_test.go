@@ -11,10 +11,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestRebalanceAtApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	rebalance(t, startApache(t).namesrv)
 }
 

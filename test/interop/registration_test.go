@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client/admin"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -18,7 +19,7 @@ import (
 // before the next complete registration; one that has started again hears of all,
 // also when they are too many for plain text.
 func TestApachesNameServerKnowsOurTopics(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	const soon = 10 * time.Second
 	dir := t.TempDir()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -43,6 +44,9 @@ func TestClientReleases(t *testing.T) {
 		{"spring", []string{"sent SEND_OK", "received apple", "transaction COMMIT_MESSAGE", "received pear"}, 2},
 	} {
 		t.Run(tt.module, func(t *testing.T) {
+			if tt.module != "client550" {
+				fixture.Slow(t)
+			}
 			direct, through := tt.module+"-broker", tt.module+"-sidecar"
 			createTopics(t, c.namesrv, broker, direct, through)
 			registerGoProducer(t, broker, s.rocketmq)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -19,11 +20,17 @@ import (
 // The scenarios mostly wait for timers of Apache's programs, so they run side by side.
 func TestReplication(t *testing.T) {
 	t.Parallel()
+	withApache := func(scenario func(*testing.T)) func(*testing.T) {
+		return func(t *testing.T) {
+			fixture.Slow(t)
+			isolated(t, scenario)
+		}
+	}
 	for name, scenario := range map[string]func(t *testing.T){
-		"migration":       func(t *testing.T) { isolated(t, migration) },
-		"migration users": func(t *testing.T) { long(t); isolated(t, migrationOfUsers) },
-		"migration 4.9":   func(t *testing.T) { long(t); isolated(t, migrationFromApache4) },
-		"Apache slave":    func(t *testing.T) { isolated(t, apacheSlave) },
+		"migration":       withApache(migration),
+		"migration users": withApache(migrationOfUsers),
+		"migration 4.9":   withApache(migrationFromApache4),
+		"Apache slave":    withApache(apacheSlave),
 		"samples":         samplePairs,
 		"consumers":       consumersFailOver,
 	} {
@@ -77,15 +84,13 @@ func apacheSlave(t *testing.T) {
 	slave := startSlave()
 	before := master.awaitInSync(t)
 	sent = append(sent, sendTo(t, master.address, "Orders", 1000, bulk)...)
-	if !testing.Short() {
-		slave.kill()
-		master.await(t, "has lost its slave", func(s *replica.Status) bool {
-			return !slices.ContainsFunc(s.Slaves, func(slave replica.SlaveStatus) bool { return slave.Connected })
-		})
-		startSlave()
-		master.awaitInSync(t)
-		sent = append(sent, sendTo(t, master.address, "Orders", 2000, bulk)...)
-	}
+	slave.kill()
+	master.await(t, "has lost its slave", func(s *replica.Status) bool {
+		return !slices.ContainsFunc(s.Slaves, func(slave replica.SlaveStatus) bool { return slave.Connected })
+	})
+	startSlave()
+	master.awaitInSync(t)
+	sent = append(sent, sendTo(t, master.address, "Orders", 2000, bulk)...)
 	after := master.awaitInSync(t)
 	if before.End < segmentBytes || after.End/segmentBytes == before.End/segmentBytes {
 		t.Fatalf("the log grew from %d to %d, which passes too few segment ends", before.End, after.End)

@@ -10,10 +10,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestFailuresAtApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	failures(t, startApache(t).namesrv, java540)
 }
@@ -59,7 +61,7 @@ func awaitDeadLetters(t *testing.T, namesrv, group string, count int) []received
 }
 
 func TestOrderlyConsumersAtApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	orderly(t, startApache(t).namesrv)
 }
@@ -118,7 +120,7 @@ func checkReadInOrder(t *testing.T, got []received) {
 
 // The Go client does not tell which queues it has, so its members are known by what they read.
 func TestOrderlyGoConsumersJoinAndLeave(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	topic := []string{"--namesrv", startSluiceCluster(t).namesrv, "--topic", "Ordered"}
 	send := func(first string) []acked {
@@ -145,7 +147,7 @@ func TestOrderlyGoConsumersJoinAndLeave(t *testing.T) {
 
 // The Go client asks before its first heartbeat, so Apache's broker does not know it.
 func TestRequestReplyAtApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	requestReply(t, startApache(t).namesrv, java540)
 }

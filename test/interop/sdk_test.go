@@ -22,6 +22,7 @@ import (
 
 // TestSDKAgainstApache runs all scenarios of the behaviour suite at once against one broker.
 func TestSDKAgainstApache(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	cert, key := fixture.Certificate(t)
 	env := []string{"SERVERS=apache540", "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -Dtls.test.mode.enable=false -Dtls.server.certPath=" + cert + " -Dtls.server.keyPath=" + key}
@@ -110,7 +111,7 @@ func TestSDKWithJava(t *testing.T) {
 }
 
 func TestSDKWithJavaAtApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	c := startApache(t)
 	requestsWithJava(t, c)

@@ -7,11 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // After `segment` was lowered, our broker ends its segments early and leaves the rest of each
 // file sparse. Apache's broker serves such a store and continues it.
 func TestApacheReadsShortSegments(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := sluiceKeeper.start(t, dir)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestClientsAgainstSluice(t *testing.T) {
@@ -21,7 +23,7 @@ func TestClientsAgainstSluice(t *testing.T) {
 // Our command line is a client like any other: what it sends a Java consumer
 // gets, and the other way round.
 func TestCommandsAgainstApache(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	commands(t, startApache(t))
 }
@@ -95,7 +97,7 @@ func withJavaAndGo(t *testing.T, scenario func(t *testing.T, namesrv string, c c
 	for _, c := range []client{java540, go213} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.name == go213.name {
-				long(t)
+				fixture.Slow(t)
 			}
 			scenario(t, startSluiceCluster(t).namesrv, c)
 		})

@@ -12,11 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
 // The queues move from Apache's broker to Sluice and back, so each of them serves pulls that the other forwards.
 func TestStaticTopicMovesBetweenApacheAndSluice(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	c, dir := startApache(t), t.TempDir()
 	start(t, "sluice-broker", dir, nil, program(t, sluice), "run", "-c", writeConfig(t, dir, "broker.yaml", fmt.Sprintf(`

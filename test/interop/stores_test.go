@@ -13,6 +13,7 @@ import (
 
 	ours "github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -56,14 +57,12 @@ func handOver(t *testing.T, from, to keeper, dir string) string {
 // round, after a clean stop and after a kill: every acknowledged message at its
 // place, found by its keys, topics and offsets kept, and new ones behind.
 func TestStoresChangeHands(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	for _, apache := range []keeper{apacheKeeper("apache540"), apacheKeeper("apache497")} {
 		for _, way := range [][2]keeper{{sluiceKeeper, apache}, {apache, sluiceKeeper}} {
 			for _, end := range []string{"stopped", "killed"} {
 				t.Run(way[0].name+" "+end+" then "+way[1].name, func(t *testing.T) {
-					if apache.name != "apache540" {
-						long(t)
-					}
 					changeHands(t, way[0], way[1], end == "stopped")
 				})
 			}
@@ -184,7 +183,7 @@ func findByKeys(t *testing.T, c *cluster, sent []acked) {
 // Messages that wait on a delay level of Apache's broker still wait, and come when
 // they are due, after our broker had the store and made its queues anew.
 func TestDelayedMessagesKeepTheirTime(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	apache := apacheKeeper("apache540")
 	dir := t.TempDir()
@@ -213,7 +212,7 @@ func TestDelayedMessagesKeepTheirTime(t *testing.T) {
 // come when they are due after our broker has got the store, and what came before does not
 // come again.
 func TestTimersChangeHands(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	apache := apacheKeeper("apache540")
 	dir := t.TempDir()

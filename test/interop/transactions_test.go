@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -36,7 +37,7 @@ func TestTransactionsOutliveTheirProducer(t *testing.T) {
 // Transactions that a Java producer left open with one broker are decided with the
 // other, who asks another producer of the group about each.
 func TestTransactionsChangeHands(t *testing.T) {
-	long(t)
+	fixture.Slow(t)
 	t.Parallel()
 	apache := apacheKeeper("apache540")
 	for _, way := range [][2]keeper{{sluiceKeeper, sluiceKeeper}, {sluiceKeeper, apache}, {apache, sluiceKeeper}} {

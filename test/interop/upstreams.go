@@ -13,6 +13,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // An upstreamServer is what a sidecar forwards to.
@@ -28,8 +30,11 @@ type upstreamServer struct {
 // upstreams start one server of each kind that a sidecar can forward to.
 var upstreams = map[string]func(t *testing.T) *upstreamServer{
 	"sluice": func(t *testing.T) *upstreamServer { return clusterUpstream(startSluiceCluster(t)) },
-	"apache": func(t *testing.T) *upstreamServer { return clusterUpstream(startApache(t)) },
-	"nats":   natsUpstream,
+	"apache": func(t *testing.T) *upstreamServer {
+		fixture.Slow(t)
+		return clusterUpstream(startApache(t))
+	},
+	"nats": natsUpstream,
 }
 
 func clusterUpstream(c *cluster) *upstreamServer {

@@ -98,9 +98,6 @@ func newFakeGroup(n int) (g fakeGroup) {
 
 // TestPeakMemoryOfAController connects 3,000 replicas at once, and then restarts all 1,000 masters at once.
 func TestPeakMemoryOfAController(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs the binary")
-	}
 	data, address, secretFile, secret := t.TempDir(), harness.FreeAddr(t), filepath.Join(t.TempDir(), "secret"), []byte(rand.Text()+rand.Text())
 	if err := os.WriteFile(secretFile, secret, 0o600); err != nil {
 		t.Fatal(err)

@@ -70,9 +70,6 @@ func TestPeakMemoryOfASidecar(t *testing.T) {
 // checkLoads runs the loads one after the other against one process, so that each meets what the
 // earlier ones have left.
 func checkLoads(t *testing.T, start func(*testing.T) server, loads ...load) {
-	if testing.Short() {
-		t.Skip("needs the binary")
-	}
 	s := start(t)
 	for _, l := range loads {
 		t.Run(l.name, func(t *testing.T) {

@@ -77,9 +77,6 @@ func (n replicaNode) grow(t *testing.T, bytes, size int64) {
 // TestPeakMemoryOfAPair writes more than the limit while the slave is stopped, so a master that buffers for its
 // slave fails, and so does a slave that buffers while it catches up.
 func TestPeakMemoryOfAPair(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs the binary")
-	}
 	for _, tt := range []struct{ name, config, keys string }{
 		// The master continues alone after max_lag.
 		{"synchronous sidecars", replicatedSidecar, "ack: sync, max_lag: 2s"},

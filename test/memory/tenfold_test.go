@@ -44,9 +44,6 @@ var scalableLoads = []scalableLoad{
 // TestTenTimesTheUsualLoad gives each load a new sidecar, first at its usual size and then at ten times
 // that. It asserts the memory limit, and only logs the processor time.
 func TestTenTimesTheUsualLoad(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs the binary")
-	}
 	for _, l := range scalableLoads {
 		t.Run(l.name, func(t *testing.T) {
 			s := startSidecarWith(t, 10, "{}")

@@ -25,9 +25,6 @@ type backlog struct {
 
 // A start needs little memory and reads almost none of the backlog. TestScaleBacklog limits its duration.
 func TestStartCostsTheSameWithABacklog(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	b := backlog{segment: "16MiB", kills: 1, load: 50_000, memory: 256 << 20}
 	dir := filledStore(t, b.segment, 128<<20)
 	b.run(t, dir)

@@ -18,9 +18,6 @@ import (
 // Sends are acknowledged while more readers than the broker has processors wait for the disk.
 // The disk blocks these reads until all sends are done, so no timing is involved.
 func TestSendsGoOnBesideColdReaders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	const readers, segmentBytes = 4, 4 << 20
 	t.Setenv("GOMAXPROCS", "2")
 	disk, dir := mountLossy(t, filledStore(t, "4MiB", 48<<20))

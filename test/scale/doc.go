@@ -2,8 +2,8 @@
 // where there is much of something: a backlog, topics, old messages that are read, or
 // hours at a slow rate on flash.
 //
-// The default stage counts writes to flash, in process and on virtual time. The system stage
-// has small versions of the others, which limit bytes and files but no durations. The build tag
+// Without a build tag, they count writes to flash, in process and on virtual time. The tag system
+// adds small versions of the others, which limit bytes and files but no durations. The build tag
 // scale adds the full-size measurements, which end with a table:
 //
 //	go test ./test/scale -tags system,scale -v -timeout 1h -run Scale

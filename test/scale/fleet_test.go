@@ -29,9 +29,6 @@ const fleetTopic = "telemetry"
 // TestFleet lets FLEET_EDGES edges join a core and drain FLEET_BACKLOG messages each, all at once. They then get a
 // roll-out, and drain as many again across a restart of the core. The defaults are small; make bench-fleet has others.
 func TestFleet(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs the binary")
-	}
 	size, backlog := fleetSetting(t, "FLEET_EDGES", 20), fleetSetting(t, "FLEET_BACKLOG", 300)/edgeQueues
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup

@@ -22,9 +22,6 @@ type topics struct {
 }
 
 func TestTopicsCostLittle(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts and kills processes")
-	}
 	topics{count: 100, resident: 256 << 20, anonymous: 192 << 20, files: 1000, mappings: 1000}.run(t)
 }
 

@@ -50,7 +50,7 @@ func newRun(t *testing.T) *run {
 	r.logf("seed %d for %v, with logs in %s", r.seed, *durationFlag, r.dir)
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("logs and disks are in %s; to repeat the faults above: make soak SOAK_SEED=%d SOAK_TIME=%v", r.dir, r.seed, *durationFlag)
+			t.Logf("logs and disks are in %s; to repeat the faults above: make soak TESTFLAGS='-seed %d -duration %v'", r.dir, r.seed, *durationFlag)
 			return
 		}
 		fixture.Must(t, os.RemoveAll(r.dir))

@@ -33,9 +33,6 @@ type session struct {
 var nodePID = regexp.MustCompile(`^(\d) +(\d+) +127|node (\d) \(pid (\d+)\)`)
 
 func startDemo(t *testing.T) *session {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	s := &session{t: t, cmd: exec.CommandContext(ctx, harness.Binary(), "demo", "--restart-after", "2s"), tmp: t.TempDir(), pids: map[string]int{}}
 	s.cmd.Env, s.cmd.Stderr = []string{"TMPDIR=" + s.tmp, "SLUICE_ROLES=sidecar"}, t.Output()
