@@ -11,6 +11,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -56,7 +57,10 @@ func patterned(rng *rand.Rand, connection, number int) []byte {
 
 // TestStoredBodiesNeverMix (fault F56): many connections send at once while others read, and each
 // message is stored and read as it was sent.
-func TestStoredBodiesNeverMix(t *testing.T) { simulate(t, testStoredBodiesNeverMix) }
+func TestStoredBodiesNeverMix(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testStoredBodiesNeverMix)
+}
 
 func testStoredBodiesNeverMix(t *testing.T) {
 	const connections, each = 16, 200

@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/internal/routing"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool"
 )
 
 func TestFirstMessageIsAcknowledgedWhenItsTopicHasARoute(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		n := serveNames(t, "127.0.0.1:0")
 		e := start(t, t.TempDir(), func(o *Options, _ *spool.Options) { o.NameServers = []string{n.addr} })

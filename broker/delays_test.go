@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -45,6 +46,7 @@ func testDelayedMessages(t *testing.T) {
 }
 
 func TestDelayedMessagesGoWithTheirTopic(t *testing.T) {
+	fixture.Slow(t)
 	for name, filler := range map[string]int{"in place": 0, "moved to the log's end": 80} {
 		t.Run(name, func(t *testing.T) { simulate(t, func(t *testing.T) { testDelayedMessagesGoWithTheirTopic(t, filler) }) })
 	}

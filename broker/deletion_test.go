@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -28,6 +29,7 @@ func (e *engine) reopen(t *testing.T, crash bool, change func(*Options, *spool.O
 }
 
 func TestWaitingMessagesOfEveryKindGoWithTheirTopic(t *testing.T) {
+	fixture.Slow(t)
 	for name, filler := range map[string]int{"in place": 0, "moved to the log's end": 50} {
 		t.Run(name, func(t *testing.T) {
 			restartAndCrash(t, func(t *testing.T, crash bool) { testWaitingMessagesGoWithTheirTopic(t, crash, filler) })
@@ -85,6 +87,7 @@ func testWaitingMessagesGoWithTheirTopic(t *testing.T, crash bool, filler int) {
 }
 
 func TestHalfMessageOfADeletedTopicIsRolledBackUnasked(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		e := start(t, t.TempDir(), nil)
 		e.want(e.callJSON(protocol.Heartbeat, protocol.HeartbeatData{ClientID: "c", ProducerDataSet: []protocol.ProducerData{{GroupName: "p"}}}), protocol.Success)
@@ -115,6 +118,7 @@ func TestGivenUpMessageOfADeletedTopicCannotBeResumed(t *testing.T) {
 }
 
 func TestDeletedTopicsWaitingMessagesStayGoneAfterAPromotion(t *testing.T) {
+	fixture.Slow(t)
 	m, slave := startPair(t)
 	m.createTopic("t", 2)
 	m.mustSend("t", 1, encoded("TIMER_DELAY_MS=1000"), "old timer")

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -147,7 +148,10 @@ func testFailedFlushStopsSends(t *testing.T) {
 // TestRefusedSendsAreNotStored (fault F51): whatever the disk does, a message
 // whose send was answered with an error is not in the log, one that was
 // acknowledged is there once, and so it stays after a restart and after a crash.
-func TestRefusedSendsAreNotStored(t *testing.T) { restartAndCrash(t, testRefusedSendsAreNotStored) }
+func TestRefusedSendsAreNotStored(t *testing.T) {
+	fixture.Slow(t)
+	restartAndCrash(t, testRefusedSendsAreNotStored)
+}
 
 func testRefusedSendsAreNotStored(t *testing.T, crash bool) {
 	const senders, each = 4, 60
@@ -306,7 +310,10 @@ func testBrokenTableDoesNotSwallowAChange(t *testing.T) {
 // takes, each acknowledged message is there once and in order, topics and groups
 // are as they were answered, no group is beyond its queue's end for good, and
 // the broker goes on.
-func TestPowerCut(t *testing.T) { simulate(t, testPowerCut) }
+func TestPowerCut(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testPowerCut)
+}
 
 func testPowerCut(t *testing.T) {
 	dir := t.TempDir()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -18,6 +19,7 @@ func (e *engine) enrollReceiver(edge, token string, off time.Duration) {
 }
 
 func TestEdgeIsOwedTheCommandsSinceItsFirstJoin(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		e := startWithTopic(t, keepAMinute)
 		e.sendTags(0, "all", "a")

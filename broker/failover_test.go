@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -40,6 +41,7 @@ func (p *peer) routeAddresses() map[int64]string {
 }
 
 func TestNameServerTellsASlaveItsMasterAndIgnoresADeposedOne(t *testing.T) {
+	fixture.Slow(t)
 	names := connect(t, startNameServer(t))
 	var learned atomic.Value
 	slave := startSlave(t, t.TempDir(), registeredAt(names.addr, 0), func(o *Options, _ *spool.Options) {
@@ -137,8 +139,8 @@ func TestSDKConsumerStartsOnASlaveAndIsNotRewoundByTheMaster(t *testing.T) {
 	got.await(t, 12)
 }
 
-//test:long
 func TestSDKConsumerIsNotRewoundByASlaveThatIsBehind(t *testing.T) {
+	fixture.Slow(t)
 	names := connect(t, startNameServer(t))
 	m, slave := startReadPair(t, registeredAt(names.addr, 0))
 	names.awaitRoute(map[int64]string{0: m.addr, 1: slave.addr})

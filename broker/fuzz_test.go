@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -41,6 +42,7 @@ func (f *fence) MkdirAll(dir string) error                { f.check(dir); return
 // handler panics or leaves a request without an answer, and no file outside of the broker's
 // directory is touched. The seeds are what Apache's programs have asked.
 func FuzzRequests(f *testing.F) {
+	fixture.Slow(f)
 	codes := Codes()
 	slices.Sort(codes)
 	files, err := filepath.Glob(filepath.Join(recordedFrames, "json-*-request*.bin"))

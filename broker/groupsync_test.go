@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -24,6 +25,7 @@ func (e *engine) wantGroupSettings(ordered bool, retries int32) {
 }
 
 func TestLatestGroupSettingsReachABrokerThatWasAway(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		c := &staticCluster{names: startNameServer(t)}
 		a := start(t, t.TempDir(), c.member("a"))

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -42,7 +43,10 @@ func (w *wire) pulls(topic string, queues int, hold time.Duration) {
 
 // TestHeldPullsAreCheap: ten thousand consumers that wait cost little memory, and each
 // gets its message at once.
-func TestHeldPullsAreCheap(t *testing.T) { simulate(t, testHeldPullsAreCheap) }
+func TestHeldPullsAreCheap(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testHeldPullsAreCheap)
+}
 
 func testHeldPullsAreCheap(t *testing.T) {
 	const conns, queues = 100, 100

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -72,6 +73,7 @@ func withID(id, body string) message.Message {
 }
 
 func TestARepeatedSendOfAnyKindGetsItsFirstResult(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		const id = "UNIQ_KEY\x01id\x02"
 		sends := []struct {
@@ -173,6 +175,7 @@ func TestConcurrentCopiesOfSendsAreStoredOnce(t *testing.T) {
 }
 
 func TestDeduplicateComparesIDTopicAndBody(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		const id = "UNIQ_KEY\x01id\x02"
 		e := start(t, t.TempDir(), deduplicating)

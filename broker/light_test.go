@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -29,7 +30,10 @@ func (p *peer) pullLight(name string, offset int64, hold time.Duration) *protoco
 // TestMessageInLightQueues: a message is stored once and read from its queue and from all
 // light ones that it names, each with offsets of its own, also by who waits, and after a
 // crash.
-func TestMessageInLightQueues(t *testing.T) { simulate(t, testMessageInLightQueues) }
+func TestMessageInLightQueues(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testMessageInLightQueues)
+}
 
 func testMessageInLightQueues(t *testing.T) {
 	e := start(t, t.TempDir(), light)
@@ -110,7 +114,10 @@ func testLightQueueOffsets(t *testing.T) {
 
 // TestLightQueueNames (fault F59): what a message says of light queues reaches neither the
 // file system nor the queue of others, whether they are there or not.
-func TestLightQueueNames(t *testing.T) { simulate(t, testLightQueueNames) }
+func TestLightQueueNames(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testLightQueueNames)
+}
 
 func testLightQueueNames(t *testing.T) {
 	for _, on := range []bool{false, true} {

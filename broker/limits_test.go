@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -76,6 +77,7 @@ func TestQueueDumpIsLimited(t *testing.T) {
 }
 
 func TestLagOfAllGroupsIsLimited(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		e := start(t, t.TempDir(), nil)
 		e.createTopic("t", 1024)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -244,6 +245,7 @@ func testOperatorsSeeWhoIsConnected(t *testing.T) {
 }
 
 func TestRejectedHeartbeatCreatesNothing(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, testRejectedHeartbeatCreatesNothing)
 }
 

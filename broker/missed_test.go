@@ -106,6 +106,7 @@ func (d *usedDisk) Space(string) (free, total int64, err error) {
 }
 
 func TestDeletionOfUnreadMessagesIsReportedForEveryCauseAndSubscriber(t *testing.T) {
+	fixture.Slow(t)
 	for name, cause := range map[string]func(*spool.Options){
 		"age":  func(o *spool.Options) { o.MaxAge = time.Minute },
 		"size": func(o *spool.Options) { o.MaxBytes = 256 << 10 },
@@ -145,6 +146,7 @@ func TestDeletionOfUnreadMessagesIsReportedForEveryCauseAndSubscriber(t *testing
 }
 
 func TestGroupsThatMissNothingAreNotReported(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		e := startWithTopic(t, keepAMinute)
 		for _, group := range []string{"current", "deleted", "broadcast", "TOOLS_CONSUMER"} {
@@ -177,6 +179,7 @@ func TestGroupsThatMissNothingAreNotReported(t *testing.T) {
 }
 
 func TestAbandonedGroupIsReportedAgainOnlyAfterItHasComeBack(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		e := startWithTopic(t, keepAMinute)
 		lose := func(want ...string) {
@@ -309,6 +312,7 @@ func TestDeletionDoesNotWaitForItsReportAndAPowerCutLosesNone(t *testing.T) {
 }
 
 func TestReportOfMissedMessagesSurvivesAFailOver(t *testing.T) {
+	fixture.Slow(t)
 	master, slave := startPair(t, keepAMinute)
 	master.createTopic("t", 1)
 	master.subscribeAs("g", "a", 0)
@@ -329,6 +333,7 @@ func TestReportOfMissedMessagesSurvivesAFailOver(t *testing.T) {
 }
 
 func TestReportsOfAFleetAreBoundedAndShowInItsList(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		e := startWithTopic(t, keepAMinute)
 		for i := range 120 {

@@ -6,11 +6,15 @@ import (
 
 	"github.com/sluicemq/sluice/broker/internal/admin"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 // TestTopicsInPages: requests 21 and 201 that say where they begin.
-func TestTopicsInPages(t *testing.T) { simulate(t, testTopicsInPages) }
+func TestTopicsInPages(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testTopicsInPages)
+}
 
 func testTopicsInPages(t *testing.T) {
 	e := start(t, t.TempDir(), nil)

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -38,6 +39,7 @@ func (p *peer) fail(group, topic, properties string, level int32) {
 }
 
 func TestCopiesNeedTheRightOnTheirOrigin(t *testing.T) {
+	fixture.Slow(t)
 	for topic, level := range map[string]int32{"%RETRY%billing": 0, "%DLQ%billing": -1, message.TopicSchedule: 0} {
 		t.Run(topic, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
@@ -129,6 +131,7 @@ var revocations = map[string]func(root *peer){
 }
 
 func TestWaitingRequestsEndWithTheRight(t *testing.T) {
+	fixture.Slow(t)
 	for name, revoke := range revocations {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
@@ -161,6 +164,7 @@ func TestWaitingRequestsEndWithTheRight(t *testing.T) {
 }
 
 func TestPushesEndWithTheRight(t *testing.T) {
+	fixture.Slow(t)
 	for name, revoke := range revocations {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -253,7 +254,10 @@ func testOffsetsAreNeverAheadOfWhatWasPopped(t *testing.T) {
 
 // TestGroupThatBeginsAtTheEnd: where a group began is known after a crash, however early
 // that comes, so that what it popped comes again.
-func TestGroupThatBeginsAtTheEnd(t *testing.T) { simulate(t, testGroupThatBeginsAtTheEnd) }
+func TestGroupThatBeginsAtTheEnd(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testGroupThatBeginsAtTheEnd)
+}
 
 func testGroupThatBeginsAtTheEnd(t *testing.T) {
 	e := start(t, t.TempDir(), limited)
@@ -407,7 +411,10 @@ func textBatch(t *testing.T, texts []string) []byte {
 
 // TestPowerCutsUnderPop: whenever the power goes, each message that nobody acknowledged
 // comes again.
-func TestPowerCutsUnderPop(t *testing.T) { simulate(t, testPowerCutsUnderPop) }
+func TestPowerCutsUnderPop(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testPowerCutsUnderPop)
+}
 
 func testPowerCutsUnderPop(t *testing.T) {
 	dir := t.TempDir()

@@ -5,12 +5,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // TestFullMessagesAreNotLostByPops (fault F52): a message that comes again carries its handle in
 // its properties. One that has no room for it is a dead letter, with all that its producer said.
-func TestFullMessagesAreNotLostByPops(t *testing.T) { simulate(t, testFullMessagesAreNotLostByPops) }
+func TestFullMessagesAreNotLostByPops(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testFullMessagesAreNotLostByPops)
+}
 
 func testFullMessagesAreNotLostByPops(t *testing.T) {
 	e := start(t, t.TempDir(), nil)

@@ -174,6 +174,7 @@ func partsOf(h *protocol.PopMessageResponse) (parts []part) {
 
 // TestPopAllocates little: a check point for each pop, and nothing for an acknowledgement.
 func TestPopAllocates(t *testing.T) {
+	fixture.Slow(t)
 	if harness.Race {
 		t.Skip("under the race detector pools forget")
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
@@ -159,7 +160,10 @@ func (e *engine) popsUnread(t *testing.T, count int) {
 
 // TestPopBehindOneThatIsStuck: who waits behind a client that takes no answers gets what
 // that has left.
-func TestPopBehindOneThatIsStuck(t *testing.T) { simulate(t, testPopBehindOneThatIsStuck) }
+func TestPopBehindOneThatIsStuck(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testPopBehindOneThatIsStuck)
+}
 
 func testPopBehindOneThatIsStuck(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.SegmentBytes, so.Flush = 16<<20, spool.FlushAsync })
@@ -181,7 +185,10 @@ func testPopBehindOneThatIsStuck(t *testing.T) {
 
 // TestPopsBesideManyThatAreStuck: a client that waits with thousands of pops and takes no
 // answers leaves the others their turn.
-func TestPopsBesideManyThatAreStuck(t *testing.T) { simulate(t, testPopsBesideManyThatAreStuck) }
+func TestPopsBesideManyThatAreStuck(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testPopsBesideManyThatAreStuck)
+}
 
 func testPopsBesideManyThatAreStuck(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.SegmentBytes, so.Flush = 16<<20, spool.FlushAsync })
@@ -205,7 +212,10 @@ func testPopsBesideManyThatAreStuck(t *testing.T) {
 
 // TestTopicDeletedUnderPops: pops that are under way leave no offset behind, which would
 // pass the first messages of a new topic with the name.
-func TestTopicDeletedUnderPops(t *testing.T) { simulate(t, testTopicDeletedUnderPops) }
+func TestTopicDeletedUnderPops(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testTopicDeletedUnderPops)
+}
 
 func testTopicDeletedUnderPops(t *testing.T) {
 	const queues = 64

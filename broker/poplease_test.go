@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/popext"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -58,6 +59,7 @@ func withLeasedPop(t *testing.T, test func(t *testing.T, e *engine, ordered bool
 }
 
 func TestLeaseDoesNotHideAnAcknowledgementLostInACrash(t *testing.T) {
+	fixture.Slow(t)
 	withLeasedPop(t, func(t *testing.T, e *engine, ordered bool, got popped) {
 		e.stop()
 		after := start(t, start(t, e.dir, nil).crashCopy(t), nil) // which has lost the acknowledgement of message 0
@@ -72,6 +74,7 @@ func TestLeaseDoesNotHideAnAcknowledgementLostInACrash(t *testing.T) {
 }
 
 func TestLeaseOfADeliveryIsBounded(t *testing.T) {
+	fixture.Slow(t)
 	withLeasedPop(t, func(t *testing.T, e *engine, ordered bool, _ popped) {
 		e.renewFor(179 * time.Minute)
 		wantBodies(t, "before 3 h", e.popLeased(ordered, "second").messages, nil)

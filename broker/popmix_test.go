@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -14,7 +15,10 @@ import (
 // TestPopsAndPullsOfOneGroup: no message is lost where members of a group pop and others
 // pull, commit and leave at any time, operators set it back, and some messages are not
 // acknowledged at first.
-func TestPopsAndPullsOfOneGroup(t *testing.T) { simulate(t, testPopsAndPullsOfOneGroup) }
+func TestPopsAndPullsOfOneGroup(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testPopsAndPullsOfOneGroup)
+}
 
 func testPopsAndPullsOfOneGroup(t *testing.T) {
 	const queues, count = 3, 1000

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -304,7 +305,10 @@ func testPopRefusals(t *testing.T) {
 
 // TestPopOfLargeMessages: an answer stays below what a frame can hold, and a message as
 // large as is allowed comes again as it was.
-func TestPopOfLargeMessages(t *testing.T) { simulate(t, testPopOfLargeMessages) }
+func TestPopOfLargeMessages(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testPopOfLargeMessages)
+}
 
 func testPopOfLargeMessages(t *testing.T) {
 	e := start(t, t.TempDir(), func(_ *Options, so *spool.Options) { so.SegmentBytes = 16 << 20 })

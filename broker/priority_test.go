@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/test/harness"
@@ -57,6 +58,7 @@ var priorityCases = []struct {
 }
 
 func TestPrioritySelectsTheQueueOnEveryInput(t *testing.T) {
+	fixture.Slow(t)
 	// Each input returns the queue that it reports, or -1.
 	for name, input := range map[string]func(e *engine, topic, props string) int32{
 		"send": func(e *engine, topic, props string) int32 { return e.mustSend(topic, 1, props, "x").QueueID },
@@ -114,6 +116,7 @@ func TestBatchesAndTransactionsKeepTheirQueue(t *testing.T) {
 }
 
 func TestRepeatsOfPrioritizedMessagesAreStoredOnce(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		e := start(t, t.TempDir(), nil)
 		e.createPriorityTopic("t", 4)
@@ -174,6 +177,7 @@ func TestSmallMessageDoesNotOvertakeALargeUrgentOne(t *testing.T) {
 }
 
 func TestPriorityFactorLetsLowPrioritiesThrough(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		e := start(t, t.TempDir(), nil)
 		e.createPriorityTopic("t", 2)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -78,6 +79,7 @@ func liveHeap() int64 {
 }
 
 func TestLargeBurstIsNotRetained(t *testing.T) {
+	fixture.Slow(t)
 	const entries = 100_000
 	d := newDirectSender(t)
 	req := decodedSend(t, "t", true, bytes.Repeat(batchBody(t, message.Message{Body: []byte("x")}), entries))

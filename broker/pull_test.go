@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -192,7 +193,10 @@ func testHeldPullTimesOut(t *testing.T) {
 
 // TestOneMatchAmongManyMessages (fault F48): a consumer whose tag is rare gets
 // its message, and never scans the same messages twice.
-func TestOneMatchAmongManyMessages(t *testing.T) { simulate(t, testOneMatchAmongManyMessages) }
+func TestOneMatchAmongManyMessages(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testOneMatchAmongManyMessages)
+}
 
 func testOneMatchAmongManyMessages(t *testing.T) {
 	const many, batch = 100_000, 1000

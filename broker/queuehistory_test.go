@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -62,6 +63,7 @@ func wantRedirect(t *testing.T, got pulled, to int64) {
 }
 
 func TestPullContinuesWhereHistoriesDiverge(t *testing.T) {
+	fixture.Slow(t)
 	yearAgo := func(o *Options, so *spool.Options) {
 		so.Now = func() time.Time { return time.Now().AddDate(-1, 0, 0) }
 	}

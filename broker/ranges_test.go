@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -114,6 +115,7 @@ func rangeCases(t *testing.T) []rangeCase {
 
 // TestOutOfRangeValuesAreRejected: such a request changes neither the log nor a table, and the last valid value works.
 func TestOutOfRangeValuesAreRejected(t *testing.T) {
+	fixture.Slow(t)
 	for name, role := range map[string]func(*Options, *spool.Options){"broker": nil, "sidecar": asSidecar} {
 		t.Run(name, func(t *testing.T) { simulate(t, func(t *testing.T) { testOutOfRangeValuesAreRejected(t, role) }) })
 	}
@@ -209,6 +211,7 @@ func (b *lockedBuffer) String() string {
 // FuzzStoreReopensAfterAnyRequest sends mutated requests of every kind. The store must then open without
 // a warning, with the same tables, and with records whose fields are all in range.
 func FuzzStoreReopensAfterAnyRequest(f *testing.F) {
+	fixture.Slow(f)
 	for seed := range uint64(2) {
 		f.Add(seed)
 	}

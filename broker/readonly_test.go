@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -71,7 +72,10 @@ var oddArguments = map[string]func(field string) (value string, given bool){
 
 // TestNoQueryChangesState (fault F29) asks everything that is no change, with all kinds of
 // arguments, and finds tables and store as they were, to the byte.
-func TestNoQueryChangesState(t *testing.T) { simulate(t, testNoQueryChangesState) }
+func TestNoQueryChangesState(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testNoQueryChangesState)
+}
 
 func testNoQueryChangesState(t *testing.T) {
 	dir := t.TempDir()

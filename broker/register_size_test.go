@@ -5,15 +5,15 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
 
 // TestManyTopicsRegisterThoughTheirTableExceedsAFrame is the fault of brokers with
 // 60 000 topics, whose registration was dropped for ever.
-//
-//test:long
 func TestManyTopicsRegisterThoughTheirTableExceedsAFrame(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, testManyTopicsRegisterThoughTheirTableExceedsAFrame)
 }
 

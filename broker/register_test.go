@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -203,6 +204,7 @@ func testCompleteRegistrationFollows(t *testing.T) {
 
 // TestBurstOfTopicsTakesFewRegistrations: while one is under way, changes gather.
 func TestBurstOfTopicsTakesFewRegistrations(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, testBurstOfTopicsTakesFewRegistrations)
 }
 
@@ -294,6 +296,7 @@ func testRegisteredTablesMatchTheirVersions(t *testing.T) {
 // reach, or the broker does not start and says what to do; message ids carry
 // the same address.
 func TestAdvertisedAddress(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct{ listen, advertise, want, err string }{
 		"as listened on":      {"127.0.0.1:0", "", "127.0.0.1:", ""},
 		"another":             {"127.0.0.1:0", "192.0.2.7:10911", "192.0.2.7:10911", ""},

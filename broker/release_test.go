@@ -17,8 +17,8 @@ import (
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
-//test:long
 func TestPowerCutDuringARelease(t *testing.T) {
+	fixture.Slow(t)
 	for name, change := range map[string]func(*Options, *spool.Options){
 		"broker": func(o *Options, _ *spool.Options) { o.Deduplicate = true },
 		"async":  func(_ *Options, so *spool.Options) { so.Flush = spool.FlushAsync },
@@ -79,6 +79,7 @@ func testPowerCutDuringARelease(t *testing.T, change func(*Options, *spool.Optio
 }
 
 func TestDelayedMessageFromAnEdgeIsReleasedOnceAndKeepsItsMark(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		e := start(t, t.TempDir(), nil)
 		time.Sleep(300 * time.Millisecond) // between two saves
@@ -96,6 +97,7 @@ func TestDelayedMessageFromAnEdgeIsReleasedOnceAndKeepsItsMark(t *testing.T) {
 }
 
 func TestCommittedMessageWithADelayIsReleasedOnce(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		e := start(t, t.TempDir(), nil)
 		e.createTopic("t", 2)

@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
 
 func TestSendsOfASuspendedMaster(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		change      pairOptions
 		unconfirmed protocol.ResponseCode
@@ -84,6 +86,7 @@ func TestElectedMasterReportsNoUncommittedSendAsStored(t *testing.T) {
 }
 
 func TestConsumersAndStatusDoNotWaitForATableThatWaitsForTheSlave(t *testing.T) {
+	fixture.Slow(t)
 	names := serveNames(t, "127.0.0.1:0")
 	m, _ := startPair(t, func(o *Options, _ *spool.Options) {
 		o.NameServers, o.registerInterval = []string{names.addr}, 200*time.Millisecond
@@ -222,8 +225,8 @@ func (m *testMaster) finishWaitingWork(commit *protocol.EndTransactionRequest) (
 	return count
 }
 
-//test:long
 func TestWaitingWorkSurvivesASuspension(t *testing.T) {
+	fixture.Slow(t)
 	m, _ := startPair(t)
 	commit := m.startWaitingWork()
 	m.spool.Suspend(errNoSlave)
@@ -238,8 +241,8 @@ func TestWaitingWorkSurvivesASuspension(t *testing.T) {
 	}
 }
 
-//test:long
 func TestSuspensionDoesNotUseUpTheChecksOfATransaction(t *testing.T) {
+	fixture.Slow(t)
 	m, _ := startPair(t, func(o *Options, _ *spool.Options) {
 		o.Transactions = transaction.Limits{Timeout: time.Millisecond, CheckInterval: time.Millisecond, MaxChecks: 127}
 	})
@@ -256,6 +259,7 @@ func TestSuspensionDoesNotUseUpTheChecksOfATransaction(t *testing.T) {
 }
 
 func TestPromotionRecoversWaitingWorkAndTables(t *testing.T) {
+	fixture.Slow(t)
 	m, slave := startPair(t)
 	m.set("maxTransferCountOnMessageInMemory=7")
 	commit := m.startWaitingWork()

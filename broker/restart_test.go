@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -13,7 +14,10 @@ import (
 // TestRestartKeepsEverything: messages, topics, groups and offsets are there
 // again after a proper stop, and after a crash; and a second start of the same
 // changes nothing more.
-func TestRestartKeepsEverything(t *testing.T) { restartAndCrash(t, testRestartKeepsEverything) }
+func TestRestartKeepsEverything(t *testing.T) {
+	fixture.Slow(t)
+	restartAndCrash(t, testRestartKeepsEverything)
+}
 
 func testRestartKeepsEverything(t *testing.T, crash bool) {
 	dir := t.TempDir()

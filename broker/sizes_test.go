@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -38,7 +39,10 @@ func testMessageSizeLimit(t *testing.T) {
 
 // TestFullMessagesComeOnEveryWay (fault F52): what waits or comes again gets more properties. A
 // message that has no room for them is refused when it is sent, or arrives whole.
-func TestFullMessagesComeOnEveryWay(t *testing.T) { simulate(t, testFullMessagesComeOnEveryWay) }
+func TestFullMessagesComeOnEveryWay(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testFullMessagesComeOnEveryWay)
+}
 
 func testFullMessagesComeOnEveryWay(t *testing.T) {
 	const most = 100_000

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -140,6 +141,7 @@ func TestCommitsToASlaveReachTheReturningMaster(t *testing.T) {
 }
 
 func TestPromotedSlaveMergesItsOwnCommits(t *testing.T) {
+	fixture.Slow(t)
 	for commit, want := range map[int64]int64{7: 7, 12: 10} {
 		m, slave := startReadPair(t)
 		m.stop()
@@ -155,6 +157,7 @@ func TestPromotedSlaveMergesItsOwnCommits(t *testing.T) {
 }
 
 func TestCommitBeyondASlavesLogCountsOnlyForTheSameMaster(t *testing.T) {
+	fixture.Slow(t)
 	for term, want := range map[int64]int64{0: 13, 1: 10} {
 		m, slave := startReadPair(t)
 		m.setLink(linkAlone)
@@ -170,6 +173,7 @@ func TestCommitBeyondASlavesLogCountsOnlyForTheSameMaster(t *testing.T) {
 }
 
 func TestResetAndTopicDeletionSupersedeASlavesCommits(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		change func(*testMaster)
 		want   int64

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/internal/consume"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -107,6 +108,7 @@ func movedTwice(t *testing.T) *staticCluster {
 }
 
 func TestStaticQueueIsReadAcrossMoves(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		c := movedTwice(t)
 		c.a, c.b = c.a.reopen(t, crash, c.member("a")), c.b.reopen(t, crash, c.member("b"))
@@ -283,6 +285,7 @@ func TestDelayedMessageLeavesAMovedQueue(t *testing.T) {
 }
 
 func TestDelayedMessageFollowsTheLastQueueOfItsBroker(t *testing.T) {
+	fixture.Slow(t)
 	for name, delay := range map[string]string{"timer": "TIMER_DELAY_MS\x015000\x02", "level": "DELAY\x012\x02"} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
@@ -352,6 +355,7 @@ func TestSlaveServesStaticTopics(t *testing.T) {
 }
 
 func TestSDKFollowsAStaticQueue(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		c := startStatic(t)
 		newClient := func(interval time.Duration) *client.Client {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -76,8 +77,8 @@ func (e *engine) wantOrders(t *testing.T) {
 	}
 }
 
-//test:long
 func TestDamagedTopicTableHidesNoMessages(t *testing.T) {
+	fixture.Slow(t)
 	for name, damage := range fileDamages {
 		for _, pattern := range []string{"topics.json", "topics.json*"} {
 			for _, before := range []int32{0, 1} {
@@ -96,6 +97,7 @@ func TestDamagedTopicTableHidesNoMessages(t *testing.T) {
 }
 
 func TestDamagedTopicJournalHidesNoMessages(t *testing.T) {
+	fixture.Slow(t)
 	for _, name := range []string{"truncated", "garbage", "missing"} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
@@ -108,6 +110,7 @@ func TestDamagedTopicJournalHidesNoMessages(t *testing.T) {
 }
 
 func TestChangedTopicNameHidesNoMessages(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		dir := crashedWithOrders(t, 0, 0)
 		damageConfig(t, dir, "topics.json", func(data []byte) []byte { return bytes.Replace(data, []byte("orders"), []byte("ordess"), 1) })
@@ -116,6 +119,7 @@ func TestChangedTopicNameHidesNoMessages(t *testing.T) {
 }
 
 func TestTopicTableIsRepairedOnAFullDisk(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		dir := crashedWithOrders(t, 1, 0)
 		damageConfig(t, dir, "topics.json", fileDamages["empty"])
@@ -134,6 +138,7 @@ func TestTopicTableIsRepairedOnAFullDisk(t *testing.T) {
 }
 
 func TestRestartKeepsALoweredQueueCount(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T) {
 		e := start(t, crashedWithOrders(t, 0, 0), nil)
 		e.createTopic("orders", 2)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -18,6 +19,7 @@ func (e *engine) wantStart(group string, queue int32, want int64) {
 }
 
 func TestOnlyOlderGroupsStartAnAddedQueueAtItsOldestMessage(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		e := startWithTopic(t, keepAMinute)
 		e.subscribeAs("g", "*", 0)
@@ -36,6 +38,7 @@ func TestOnlyOlderGroupsStartAnAddedQueueAtItsOldestMessage(t *testing.T) {
 }
 
 func TestAddedBrokerAdoptsTheGroupsThatAreOlderThanItsMessages(t *testing.T) {
+	fixture.Slow(t)
 	restartAndCrash(t, func(t *testing.T, crash bool) {
 		c := &staticCluster{names: startNameServer(t)}
 		added := func(o *Options, so *spool.Options) { c.member("b")(o, so); keepAMinute(o, so) }

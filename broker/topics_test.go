@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -18,7 +19,10 @@ import (
 // TestDeletedTopicStaysDeleted (faults F27 and F28): neither a restart nor a
 // crash brings it back, and a topic made again under the name begins at 0 with
 // no messages and no offsets of the old one.
-func TestDeletedTopicStaysDeleted(t *testing.T) { restartAndCrash(t, testDeletedTopicStaysDeleted) }
+func TestDeletedTopicStaysDeleted(t *testing.T) {
+	fixture.Slow(t)
+	restartAndCrash(t, testDeletedTopicStaysDeleted)
+}
 
 func testDeletedTopicStaysDeleted(t *testing.T, crash bool) {
 	dir := t.TempDir()
@@ -217,6 +221,7 @@ func testGroupSettings(t *testing.T) {
 // Wherever in a deletion the power goes, no group begins a new topic of the name in the
 // middle.
 func TestNewTopicIsReadFromItsFirstMessage(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, testNewTopicIsReadFromItsFirstMessage)
 }
 

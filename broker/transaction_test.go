@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -66,7 +67,10 @@ func testTransaction(t *testing.T) {
 }
 
 // TestOpenTransactionsAreShown: runtime info has how many transactions nobody has ended.
-func TestOpenTransactionsAreShown(t *testing.T) { simulate(t, testOpenTransactionsAreShown) }
+func TestOpenTransactionsAreShown(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testOpenTransactionsAreShown)
+}
 
 func testOpenTransactionsAreShown(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
@@ -136,7 +140,10 @@ func testProducerIsAskedAndAnswers(t *testing.T) {
 }
 
 // TestTransactionsSurviveRestarts: what was answered is decided, and what is open can be.
-func TestTransactionsSurviveRestarts(t *testing.T) { simulate(t, testTransactionsSurviveRestarts) }
+func TestTransactionsSurviveRestarts(t *testing.T) {
+	fixture.Slow(t)
+	simulate(t, testTransactionsSurviveRestarts)
+}
 
 func testTransactionsSurviveRestarts(t *testing.T) {
 	e := start(t, t.TempDir(), nil)

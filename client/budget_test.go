@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -275,6 +276,7 @@ func TestHungBrokerDoesNotKeepTheBudget(t *testing.T) {
 
 // Sizes, compression and failures are random, so that responses are discarded, batches shortened and messages evicted.
 func TestTightBudgetKeepsOrderAndLeaksNothing(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(3) {
 		synctest.Test(t, func(t *testing.T) {
 			l, random := newLargeMessages(t, 1, 6, largeBody/2), rand.New(rand.NewPCG(seed, 3))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/clienttest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -82,6 +83,7 @@ func TestEarlyPullsRespectTheLimits(t *testing.T) {
 }
 
 func TestIrregularResponsesLoseAndRepeatNothing(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(10) {
 		synctest.Test(t, func(t *testing.T) {
 			cluster, c, p := consuming(t, 1, 1)

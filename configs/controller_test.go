@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 const (
@@ -20,6 +22,7 @@ func controllerWith(keys string, more ...string) []string {
 }
 
 func TestValidateController(t *testing.T) {
+	fixture.Slow(t)
 	const onAll = "id: a, peer_listen: '0.0.0.0:9879', "
 	validate(t, []validation{
 		{"defaults", []string{"roles=controller"}, ""},

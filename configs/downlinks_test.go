@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestDownlinksAndDeadLetters(t *testing.T) {
@@ -52,6 +54,7 @@ func TestEdgePlaceholderNeedsNoQuotes(t *testing.T) {
 }
 
 func TestProbablyMistypedDownlinksCauseWarnings(t *testing.T) {
+	fixture.Slow(t)
 	const enrolled = "sidecar.upstreams={core: {kind: rocketmq, url: 'sluice://core:443'}}"
 	settings := map[string][]string{
 		"tags":  {"sidecar.downlinks={d: {upstream: core, from: c}}"},

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // awkward would change meaning if it were parsed as YAML, JSON or properties, or expanded again.
@@ -145,6 +147,7 @@ func TestYAMLForms(t *testing.T) {
 }
 
 func TestYAMLErrorsNameLineAndCause(t *testing.T) {
+	fixture.Slow(t)
 	checkErrors(t, "a.yaml", map[string]string{
 		"log:\n  format: json\n\tlevel: debug\ndata: d":   ":3: the line is indented with a tab",
 		"log:\n    format: json\n  level: debug\ndata: d": ":3: the indentation",
@@ -263,6 +266,7 @@ func TestWarnings(t *testing.T) {
 }
 
 func TestShowPrintsALoadableFile(t *testing.T) {
+	fixture.Slow(t)
 	files, err := filepath.Glob("examples/*.yaml")
 	must(t, err)
 	for _, file := range append(files, write(t, `

@@ -5,10 +5,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // TestYAMLOfTheGuidesIsValid loads each YAML block of the guides and the reference as a configuration file.
 func TestYAMLOfTheGuidesIsValid(t *testing.T) {
+	fixture.Slow(t)
 	guides, err := filepath.Glob("../docs/*.md")
 	must(t, err)
 	reference, err := filepath.Glob("../docs/reference/*.md")

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestHintForAKeyIsRightOrAbsent(t *testing.T) {
@@ -122,6 +124,7 @@ func TestMistakesAreUnusedSectionsAndMistypedFilters(t *testing.T) {
 }
 
 func TestExamplesHaveNoMistakes(t *testing.T) {
+	fixture.Slow(t)
 	files, err := filepath.Glob("examples/*.yaml")
 	must(t, err)
 	loaders := []Loader{{File: "examples/edge-auto.yaml", Set: []string{"cluster.self=witness"}}}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func parsed(t *testing.T, l Loader, text string) *Config {
@@ -98,6 +100,7 @@ func TestPortableOverlayChangesOnlyTheNamesOfKeys(t *testing.T) {
 }
 
 func FuzzPortableOverlay(f *testing.F) {
+	fixture.Slow(f)
 	for written := range portableOverlays {
 		f.Add(written)
 	}

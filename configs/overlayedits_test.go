@@ -3,9 +3,12 @@ package configs
 import (
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestEditsThatAnOverlayHides(t *testing.T) {
+	fixture.Slow(t)
 	const a, b, c = "{topics: [a], upstream: core}", "{topics: [b], upstream: core}", "{topics: [c], upstream: core}"
 	const changedA, changedB = "{topics: [a], upstream: core, set: [x=y]}", "{topics: [b], upstream: core, set: [x=y]}"
 	routes := func(list ...string) string { return "sidecar.routes=[" + strings.Join(list, ",") + "]" }

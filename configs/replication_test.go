@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 const (
@@ -22,6 +24,7 @@ func sidecarWith(keys string, more ...string) []string {
 }
 
 func TestValidateReplication(t *testing.T) {
+	fixture.Slow(t)
 	validate(t, []validation{
 		{"master", brokerWith("role: master"), ""},
 		{"unused section", brokerWith("listen: nowhere, ack: async, min_in_sync: 2"), ""},

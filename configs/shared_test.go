@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // differingKeys returns the keys that both configurations share with other digests.
@@ -19,6 +21,7 @@ func differingKeys(a, b *Config) (keys []string) {
 }
 
 func TestSharedDigests(t *testing.T) {
+	fixture.Slow(t)
 	const core = "sidecar.upstreams.core."
 	file := write(t, `
 roles: [sidecar]

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 const nats = "sidecar.upstreams={jet: {kind: nats, url: 'nats://h:4222', stream: EDGE}}"
@@ -21,6 +23,7 @@ type validation struct {
 }
 
 func TestValidate(t *testing.T) {
+	fixture.Slow(t)
 	validate(t, []validation{
 		{"no roles", []string{"roles="}, "want at least one of"},
 		{"unknown role", []string{"roles=brokr"}, "did you mean broker?"},
@@ -63,6 +66,7 @@ func TestValidate(t *testing.T) {
 }
 
 func TestValidateSidecar(t *testing.T) {
+	fixture.Slow(t)
 	validate(t, []validation{
 		{"doors shut", []string{"sidecar.inputs.rocketmq.listen=", "sidecar.inputs.http.listen="}, "all inputs are disabled"},
 		{"doors shut without the role", []string{"sidecar.inputs.rocketmq.listen=", "sidecar.inputs.http.listen=", "roles=broker"}, ""},

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -210,9 +211,8 @@ func TestBadTopicsAreSkipped(t *testing.T) {
 
 // TestManyTopics (fault F53): a table of 100 000 topics arrives in parts, and an
 // answer that no frame can hold is an error, not a dead connection.
-//
-//test:long
 func TestManyTopics(t *testing.T) {
+	fixture.Slow(t)
 	n := start(t, Options{})
 	p := connect(t, n)
 	const parts, size = 10, 10_000

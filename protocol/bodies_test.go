@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestBodiesSurvive(t *testing.T) {
@@ -148,6 +150,7 @@ func TestUnmarshalReadsFastjson(t *testing.T) {
 }
 
 func TestUnmarshalRefuses(t *testing.T) {
+	fixture.Slow(t)
 	deep := strings.Repeat(`{"a":`, 100) + "1" + strings.Repeat("}", 100)
 	for _, tc := range []struct {
 		text string

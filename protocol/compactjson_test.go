@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // compactHeaders are headers that the fast path must take.
@@ -42,6 +44,7 @@ func TestClientsHeadersTakeTheFastPath(t *testing.T) {
 }
 
 func TestFastPathAgreesOnEveryChangedByte(t *testing.T) {
+	fixture.Slow(t)
 	var c Command
 	for _, header := range compactHeaders {
 		for i := range len(header) + 1 {
@@ -55,6 +58,7 @@ func TestFastPathAgreesOnEveryChangedByte(t *testing.T) {
 }
 
 func TestFastPathAgreesOnRandomFields(t *testing.T) {
+	fixture.Slow(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	pick := func(from ...string) string { return from[min(rng.IntN(len(from)), rng.IntN(len(from)))] }
 	var c Command

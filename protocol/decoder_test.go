@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func frameWith(header, body string) []byte {
@@ -33,6 +35,7 @@ func checkSameAsDecode(t *testing.T, d *Decoder, reused *Command, frame []byte) 
 }
 
 func TestDecoderAgreesOnEveryChangedByte(t *testing.T) {
+	fixture.Slow(t)
 	headers := append(slices.Clip(compactHeaders), `{"opaque":1,"extFields":{"a":"1"},"code":3,"opaque":22,"extFields":{"b":"2","b":""}}`)
 	var d Decoder
 	var c Command
@@ -50,6 +53,7 @@ func TestDecoderAgreesOnEveryChangedByte(t *testing.T) {
 }
 
 func TestDecoderAgreesOnRandomSeries(t *testing.T) {
+	fixture.Slow(t)
 	rng := rand.New(rand.NewPCG(3, 4))
 	pick := func(from ...string) string { return from[rng.IntN(len(from))] }
 	values, opaque, fields := make([]string, maxVarying+4), "0", 3

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // fill sets every field of a header or body to a value that is not zero.
@@ -129,9 +131,8 @@ func TestDecodeHeaderNamesTheFault(t *testing.T) {
 }
 
 // The one-pass decoders must agree with the description in bind, whatever comes.
-//
-//test:long
 func TestOnePassDecodersAgreeWithBind(t *testing.T) {
+	fixture.Slow(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	values := []string{"", "0", "7", "-1", "x", "true", "TRUE", "4294967296", "1764400000000", "g", "1.0"}
 	for _, fresh := range []func() Header{header[SendMessageRequestV2], header[PullMessageRequest]} {

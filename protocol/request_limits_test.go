@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func repeated(prefix, element, suffix string, n int) []byte {
@@ -20,6 +22,7 @@ func liveHeap() int {
 
 // Accepted or not, a body leaves no more in memory than a server has leased for it.
 func TestRequestsStayWithinTheirDecodedSize(t *testing.T) {
+	fixture.Slow(t)
 	const n = 50_000
 	for _, tt := range []struct {
 		body []byte
@@ -44,6 +47,7 @@ func TestRequestsStayWithinTheirDecodedSize(t *testing.T) {
 }
 
 func TestRequestLimits(t *testing.T) {
+	fixture.Slow(t)
 	const (
 		prefix  = `{"clientID":"c","consumerDataSet":[{"groupName":"g","subscriptionDataSet":[`
 		genuine = `{"classFilterMode":false,"codeSet":[1],"expressionType":"TAG","subString":"a","subVersion":1700000000000,"tagsSet":["a"],"topic":"orders-000001"}`
@@ -69,8 +73,8 @@ func TestMessagesAreNotDecoded(t *testing.T) {
 	}
 }
 
-//test:long
 func TestLargestBrokerRegisters(t *testing.T) {
+	fixture.Slow(t)
 	const topics = 250_000
 	parts := []any{`{}`, topics}
 	for i := range topics {

@@ -239,6 +239,7 @@ func TestAStartWithABadFileTakesTheLastGoodOne(t *testing.T) {
 }
 
 func TestSecretsRotateWhileTheFileIsRefused(t *testing.T) {
+	fixture.Slow(t)
 	token := filepath.Join(t.TempDir(), "token")
 	replace(t, token, "one\n")
 	s := newSite(t, leadingTo(`a, token: "${file:`+token+`}"`))
@@ -278,6 +279,7 @@ func TestWithoutTheWatchAFileWaitsToBeAskedFor(t *testing.T) {
 
 // Kubernetes swaps a directory behind a symbolic link: the file itself sees no event.
 func TestTheWatchFollowsASwappedLink(t *testing.T) {
+	fixture.Slow(t)
 	dir := t.TempDir()
 	swap := func(host string) {
 		must(t, os.Mkdir(filepath.Join(dir, host), 0o700))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -141,6 +142,7 @@ func TestStalledStoreStopsLargeSendsOnly(t *testing.T) {
 
 // Each burst wants more staging and output than there is, while it already holds some of both.
 func TestMixedBurstsDoNotDeadlock(t *testing.T) {
+	fixture.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		s, unstall := budgetServer(t, ServerOptions{})
 		var burst [][]byte

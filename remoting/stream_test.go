@@ -14,6 +14,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -234,6 +235,7 @@ func intact(b []byte) bool {
 
 // Read buffers are reused; nothing of one request may show up in another.
 func TestBodiesOfManyConnectionsNeverMix(t *testing.T) {
+	fixture.Slow(t)
 	const conns, each = 64, 150
 	var torn atomic.Int32
 	check := func(req *protocol.Command) {

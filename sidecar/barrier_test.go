@@ -5,11 +5,13 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestKeyThatAClientMovesDoesNotOvertakeItsBacklog(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		dir, up := t.TempDir(), newIntermittent()
 		ups := map[string]upstream.Sender{"up": up}

@@ -9,12 +9,14 @@ import (
 
 	"github.com/eclipse/paho.golang/paho"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 func TestBridgesWithAllTopicsBothWaysHaveNoLoopsOrEchoes(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		a, b := c.newBridge(1, "#").start(), c.newBridge(2, "#").start()
 		atA, atB, atCloud := a.client("#"), b.client("#"), c.client("#")
@@ -36,6 +38,7 @@ func TestBridgesWithAllTopicsBothWaysHaveNoLoopsOrEchoes(t *testing.T) {
 }
 
 func TestBridgeReportsEachEchoThatItDelivers(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "#").start()
 		sensor := b.client("")
@@ -61,6 +64,7 @@ func TestBridgeReportsEachEchoThatItDelivers(t *testing.T) {
 }
 
 func TestBridgeRenamesTopicsAndTheirReplies(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "down/{edge}/#")
 		b.options.RemovePrefix, b.options.AddPrefix, b.sub.RemovePrefix, b.sub.AddPrefix = "out/", "up/{edge}/", "down/{edge}/", "in/"
@@ -87,6 +91,7 @@ func TestBridgeRenamesTopicsAndTheirReplies(t *testing.T) {
 }
 
 func TestRetainedCommandRunsOnce(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		operator, b := c.client(""), c.newBridge(1, "#")
 		operator.retain(1, "mode", "eco")
@@ -123,6 +128,7 @@ func TestRetainedCommandRunsOnce(t *testing.T) {
 }
 
 func TestServerEndsWithTheNewestRetainedValue(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "cmd/#")
 		b.change = func(s *setup) {
@@ -156,6 +162,7 @@ func TestServerEndsWithTheNewestRetainedValue(t *testing.T) {
 }
 
 func TestStatusTopicTellsThatASiteIsGone(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b, watcher := c.newBridge(1, "#"), c.client("#")
 		b.options.StatusTopic = "sites/{edge}"
@@ -180,6 +187,7 @@ func TestStatusTopicTellsThatASiteIsGone(t *testing.T) {
 }
 
 func TestLostSessionIsAGap(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "cmd/#").start()
 		b.stop()
@@ -195,6 +203,7 @@ func TestLostSessionIsAGap(t *testing.T) {
 }
 
 func TestReloadsKeepTheSession(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "cmd/#")
 		b.change = func(s *setup) { s.Downlinks = nil }
@@ -239,6 +248,7 @@ func TestReloadsKeepTheSession(t *testing.T) {
 }
 
 func TestSlowSubscriberGetsALongQueueWithItsQoSThroughARename(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "cmd/#")
 		b.change = func(s *setup) { s.MQTT.MaxQueued = 16 << 10 }
@@ -267,6 +277,7 @@ func TestSlowSubscriberGetsALongQueueWithItsQoSThroughARename(t *testing.T) {
 }
 
 func TestClonesReportThatTheyShareASession(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		original, clone := c.newBridge(1, "cmd/#").start(), c.newBridge(2, "cmd/#")
 		clone.name = original.name

@@ -48,6 +48,7 @@ func (b *bridge) cutPower(steps int64, rng *rand.Rand, traffic func()) (cut bool
 }
 
 func TestBridgeStoresQoS2OnceAndReportsOtherRepeatsAfterAPowerCutAtEachStep(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b, operator, rng := c.newBridge(1, "cmd/#"), c.client(""), rand.New(rand.NewPCG(7, 4))
 		operator.retain(1, "cmd/mode", "first")
@@ -89,6 +90,7 @@ func TestBridgeStoresQoS2OnceAndReportsOtherRepeatsAfterAPowerCutAtEachStep(t *t
 }
 
 func TestFullStreamWithholdsAcknowledgementsWhileForwardingContinues(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "cmd/#")
 		limited := streams.Policy{Name: "commands", Topics: []string{"commands"}, MaxMessages: 3, RetainFor: []string{"absent"}}
@@ -124,6 +126,7 @@ func TestFullStreamWithholdsAcknowledgementsWhileForwardingContinues(t *testing.
 }
 
 func TestDownlinkWaitsWhileItsReceiptsCannotBeSaved(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "cmd/#")
 		disk := sure(faultfs.New(b.dir))
@@ -162,6 +165,7 @@ func withScriptedServer(t *testing.T, config mqtttest.Config, o upstream.MQTTOpt
 }
 
 func TestDenialsAreProblemsWhileForwardingContinues(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		version string
 		denial  mqtttest.Verdict
@@ -200,6 +204,7 @@ func TestDenialsAreProblemsWhileForwardingContinues(t *testing.T) {
 }
 
 func TestPacketIDOfAnUnreleasedMessageCostsNoLaterOne(t *testing.T) {
+	fixture.Slow(t)
 	for _, version := range []string{"5", "3.1.1"} {
 		t.Run(version, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -228,6 +233,7 @@ func TestPacketIDOfAnUnreleasedMessageCostsNoLaterOne(t *testing.T) {
 }
 
 func TestRenamingABlockedDownlinkLosesNothing(t *testing.T) {
+	fixture.Slow(t)
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "cmd/#")
 		b.change = func(s *setup) {

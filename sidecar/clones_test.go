@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream"
@@ -175,6 +176,7 @@ func wantCloned(t *testing.T, want bool, hosts ...*host) {
 }
 
 func TestClonesSaySoUntilOneGetsItsOwnID(t *testing.T) {
+	fixture.Slow(t)
 	forEachHub(t, func(t *testing.T, hub hub) {
 		a := newHost(t, hub).boot(t)
 		b := a.clone(t)
@@ -200,6 +202,7 @@ func TestClonesSaySoUntilOneGetsItsOwnID(t *testing.T) {
 }
 
 func TestASluiceBrokerShowsClonesThatConnectInTurns(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		a := newHost(t, sluiceHub(t)).boot(t)
 		b := a.clone(t)
@@ -215,6 +218,7 @@ func TestASluiceBrokerShowsClonesThatConnectInTurns(t *testing.T) {
 }
 
 func TestARestartAMoveAndARestoreAreNoClones(t *testing.T) {
+	fixture.Slow(t)
 	forEachHub(t, func(t *testing.T, hub hub) {
 		h := newHost(t, hub).boot(t)
 		backup := h.clone(t)
@@ -233,6 +237,7 @@ func TestARestartAMoveAndARestoreAreNoClones(t *testing.T) {
 }
 
 func TestJetStreamStoresARepeatedIDOnceAndARetryFromAnotherHostToo(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		hub := jetStreamHub(t)
 		h := newHost(t, hub).boot(t)
@@ -256,6 +261,7 @@ func TestJetStreamStoresARepeatedIDOnceAndARetryFromAnotherHostToo(t *testing.T)
 }
 
 func TestClonesOnSlowLinksDoNotFenceEachOtherForEver(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		a := newHost(t, sluiceHub(t))
 		a.link.set(false)
@@ -275,6 +281,7 @@ func TestClonesOnSlowLinksDoNotFenceEachOtherForEver(t *testing.T) {
 // TestModelOfTwoClones gives two clones the same messages at the same instants, while their links fail. Only a
 // property, which no id or fingerprint covers, could tell those apart, so the test counts them.
 func TestModelOfTwoClones(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			forEachHub(t, func(t *testing.T, hub hub) { runClones(t, hub, rand.New(rand.NewPCG(seed, 0))) })

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
@@ -16,6 +17,7 @@ func (i *instance) reports(code, subject string) bool {
 }
 
 func TestUnreadMessagesGoLastAndAreReported(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		small := func(s *setup) {

@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestRefusalIsForwardedAndItsReplayGoesToOneUpstream(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, testRefusalIsForwardedAndItsReplayGoesToOneUpstream)
 }
 

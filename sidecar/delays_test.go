@@ -136,6 +136,7 @@ var delayForms = map[string]func(*instance){
 }
 
 func TestNoConsumerGetsADelayedMessageEarly(t *testing.T) {
+	fixture.Slow(t)
 	for form, send := range delayForms {
 		for _, timer := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, upstream timer %t", form, timer), func(t *testing.T) {
@@ -185,6 +186,7 @@ func testNoConsumerGetsItEarly(t *testing.T, send func(*instance), timer bool) {
 }
 
 func TestRelativeDelayIgnoresTheUpstreamsClock(t *testing.T) {
+	fixture.Slow(t)
 	const years = 40 * 365 * 24 * time.Hour
 	for _, skew := range []time.Duration{years, -years} {
 		bubble(t, func(t *testing.T) {
@@ -219,6 +221,7 @@ func TestRelativeDelayIgnoresTheUpstreamsClock(t *testing.T) {
 }
 
 func TestDelayFromAnotherHostKeepsItsLength(t *testing.T) {
+	fixture.Slow(t)
 	for ahead, left := range map[time.Duration]time.Duration{0: 40 * time.Second, 24 * time.Hour: time.Minute} {
 		bubble(t, func(t *testing.T) {
 			dir, down, up := t.TempDir(), newScript(nil), newScript(nil)
@@ -249,6 +252,7 @@ type cutOff struct{ *script }
 func (cutOff) Send(context.Context, upstream.Batch) (int, error) { return 0, errors.New("no route") }
 
 func TestLevelsOfTheSidecarApplyToStoredLevels(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		up, levels := newScript(nil), message.DelayLevels{time.Hour}
 		s := start(t, t.TempDir(), core(withoutTimer{up}), func(s *setup) { s.DefaultQueues, s.DelayLevels, s.Spool.DelayLevels = 1, levels, levels })
@@ -269,6 +273,7 @@ func TestLevelsOfTheSidecarApplyToStoredLevels(t *testing.T) {
 
 // docs/reference/inputs.md#delays states this overcount.
 func TestGapCountsALocalCopy(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		up := newScript(func(call int, topic string, batch []message.Message) verdict {
 			if string(batch[0].Body) == "later" {
@@ -292,6 +297,7 @@ func TestGapCountsALocalCopy(t *testing.T) {
 }
 
 func TestMalformedDelayIsRejected(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		s := start(t, t.TempDir(), core(withTimer{newScript(nil)}), oneQueue(50))
 		for properties, want := range map[string]string{
@@ -313,6 +319,7 @@ func TestMalformedDelayIsRejected(t *testing.T) {
 }
 
 func TestDelayLevelsOfTheSidecar(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		up, levels := newScript(nil), message.DelayLevels{time.Second, time.Hour}
 		s := start(t, t.TempDir(), core(withTimer{up}), func(s *setup) { s.DelayLevels, s.Spool.DelayLevels = levels, levels })
@@ -326,6 +333,7 @@ func TestDelayLevelsOfTheSidecar(t *testing.T) {
 }
 
 func TestAckUpstreamWithDelayedMessages(t *testing.T) {
+	fixture.Slow(t)
 	for timer, want := range map[bool]string{true: "upstream", false: "flushed"} {
 		bubble(t, func(t *testing.T) {
 			sender := upstreamWith(timer, newScript(nil))
@@ -394,6 +402,7 @@ func TestMessageTooLargeForACopyWaitsInTheSidecar(t *testing.T) {
 }
 
 func TestBacklogWaitsForAnUpstreamThatLostItsTimer(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		dir, up := t.TempDir(), newScript(nil)
 		s := start(t, dir, core(withTimer{newScript(down)}), oneQueue(50))
@@ -413,6 +422,7 @@ func TestBacklogWaitsForAnUpstreamThatLostItsTimer(t *testing.T) {
 }
 
 func TestDeletedTopicLeavesGapsOnlyForItsReaders(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		timer  bool
 		groups []string
@@ -443,6 +453,7 @@ func TestDeletedTopicLeavesGapsOnlyForItsReaders(t *testing.T) {
 }
 
 func TestWaitingMessageDoesNotEnterANewTopicOfTheSameName(t *testing.T) {
+	fixture.Slow(t)
 	for timer, lost := range map[bool]int{false: 1, true: 0} {
 		bubble(t, func(t *testing.T) {
 			s := start(t, t.TempDir(), core(upstreamWith(timer, newScript(nil))), oneQueue(50))
@@ -462,6 +473,7 @@ func TestWaitingMessageDoesNotEnterANewTopicOfTheSameName(t *testing.T) {
 }
 
 func TestHiddenRecordsAreNotRetainedForAGroup(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		s := start(t, t.TempDir(), core(withTimer{newScript(nil)}), withPolicy(streams.Policy{RetainFor: []string{"g"}, TTL: time.Minute}))
 		s.mustSendOrder("a", "TIMER_DELAY_SEC=600")
@@ -475,6 +487,7 @@ func TestHiddenRecordsAreNotRetainedForAGroup(t *testing.T) {
 }
 
 func TestWaitingMessagesOutliveTheirLogFiles(t *testing.T) {
+	fixture.Slow(t)
 	for _, timer := range []bool{true, false} {
 		bubble(t, func(t *testing.T) {
 			up := newScript(nil)

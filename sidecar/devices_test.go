@@ -18,6 +18,7 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 	paho3 "github.com/eclipse/paho.mqtt.golang"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
@@ -139,6 +140,7 @@ func testPubackAtTheLevelUpstreamOutwaitsAnOutage(t *testing.T) {
 
 // The client has more in flight than the sidecar reads, so that its PINGREQ is stuck.
 func TestPahoOutwaitsAFullStreamOnOneConnection(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		up, bodies := unreachable(), numbered(strings.Repeat("x", 100_000), 30)
 		i := withMQTT(t, up, streams.Policy{MaxMessages: 3}, func(s *setup) {

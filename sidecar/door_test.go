@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
@@ -188,7 +189,10 @@ func testOldClientGetsItsFormOfRoute(t *testing.T) {
 	}
 }
 
-func TestShutDoorsAreShut(t *testing.T) { bubble(t, testShutDoorsAreShut) }
+func TestShutDoorsAreShut(t *testing.T) {
+	fixture.Slow(t)
+	bubble(t, testShutDoorsAreShut)
+}
 
 func testShutDoorsAreShut(t *testing.T) {
 	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": newScript(nil)}, func(o *setup) { o.HTTP.Listen = "" })

@@ -54,6 +54,7 @@ func (c commander) cutPower(t *testing.T, dir string, flush int64, rng *rand.Ran
 }
 
 func TestDownlinkRepeatsNothingAfterPowerCuts(t *testing.T) {
+	fixture.Slow(t)
 	withCommanders(t, func(t *testing.T, c commander) {
 		// Each of the nine flushes can keep a batch of 32, and the last cut still needs messages.
 		dir, bodies, rng := t.TempDir(), c.publishAll(numbered("c", 300)), rand.New(rand.NewPCG(1, 2))
@@ -105,6 +106,7 @@ func (q *commandQueue) resetAndRestart(offset int64) {
 }
 
 func TestStoppedDownlinkTellsAResetFromLostCommits(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		move         func(*commandQueue, int64)
 		to, repeated int64 // of 50 messages
@@ -133,6 +135,7 @@ func TestStoppedDownlinkTellsAResetFromLostCommits(t *testing.T) {
 }
 
 func TestRunningDownlinkRepeatsNothingWhenTheBrokerLosesCommits(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		q, bodies := newCommandQueue(t), numbered("c", 50)
 		q.send(bodies...)
@@ -148,6 +151,7 @@ func TestRunningDownlinkRepeatsNothingWhenTheBrokerLosesCommits(t *testing.T) {
 }
 
 func TestDownlinkReadsAReleasedPositionFile(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		q, dir := newCommandQueue(t), t.TempDir()
 		q.send("old", "new")

@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestDownlinkHasTheEdgeIDAtTheStartAndAfterAReload(t *testing.T) {
+	fixture.Slow(t)
 	withCommanders(t, func(t *testing.T, c commander) {
 		c.sub.From, c.sub.Group = strings.Replace(c.sub.From, "man", "{edge}", 1), "g-{edge}"
 		c.publish("first", "")

@@ -103,6 +103,7 @@ func (q *commandQueue) guardWith(g remoting.Guard) {
 }
 
 func TestRestoredEdgeFetchesWhatItsStoreLacks(t *testing.T) {
+	fixture.Slow(t)
 	for _, before := range []int{0, 3} {
 		t.Run(fmt.Sprint(before, " in the backup"), func(t *testing.T) {
 			withCommanders(t, func(t *testing.T, c commander) {
@@ -124,6 +125,7 @@ func TestRestoredEdgeFetchesWhatItsStoreLacks(t *testing.T) {
 }
 
 func TestDeletedCommandsAreAGapUntilDismissed(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		tags, text string
 		queue      int32
@@ -175,6 +177,7 @@ func TestDeletedCommandsAreAGapUntilDismissed(t *testing.T) {
 }
 
 func TestNewEdgeHasMissedNothingOfAnOldTopic(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		q := newTaggedQueue(t)
 		q.sendTagged("mine", "gone")
@@ -185,6 +188,7 @@ func TestNewEdgeHasMissedNothingOfAnOldTopic(t *testing.T) {
 }
 
 func TestCommandsForOthersAreNoGap(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		q, dir := newTaggedQueue(t), t.TempDir()
 		s := q.startSubscribed(t, dir)
@@ -210,6 +214,7 @@ func TestCommandsForOthersAreNoGap(t *testing.T) {
 }
 
 func TestAnAbsentEdgeHasAGapOnlyIfADeletedCommandWasItsOwn(t *testing.T) {
+	fixture.Slow(t)
 	for tags, gap := range map[string]string{"other other": "", "mine other": "up to 2", "other mine": "up to 2"} {
 		t.Run(tags, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -231,6 +236,7 @@ func TestAnAbsentEdgeHasAGapOnlyIfADeletedCommandWasItsOwn(t *testing.T) {
 }
 
 func TestStoreWithoutCheckpointsContinuesAtItsGroupsOffset(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		q, dir := newTaggedQueue(t), t.TempDir()
 		q.sendTagged("mine", "first")
@@ -250,6 +256,7 @@ func TestStoreWithoutCheckpointsContinuesAtItsGroupsOffset(t *testing.T) {
 }
 
 func TestGroupAheadOfTheStoreAtABrokerWithoutEpochs(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		guard remoting.Guard
 		gap   string
@@ -274,6 +281,7 @@ func TestGroupAheadOfTheStoreAtABrokerWithoutEpochs(t *testing.T) {
 }
 
 func TestRestoredCoreWithAnEarlierDateIsALoss(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		q, dir := newTaggedQueue(t), t.TempDir()
 		restore := q.cluster.backup()
@@ -289,6 +297,7 @@ func TestRestoredCoreWithAnEarlierDateIsALoss(t *testing.T) {
 }
 
 func TestBrokerThatIsBehindIsNoLoss(t *testing.T) {
+	fixture.Slow(t)
 	t.Run("a starting master", func(t *testing.T) { testBrokerThatIsBehind(t, 0, protocol.PullNotFound) })
 	t.Run("a slave", func(t *testing.T) { testBrokerThatIsBehind(t, 1, protocol.PullOffsetMoved) })
 }
@@ -333,6 +342,7 @@ func testBrokerThatIsBehind(t *testing.T, id int, code protocol.ResponseCode) {
 }
 
 func TestDownlinkReportsWhatItsStreamHasDeleted(t *testing.T) {
+	fixture.Slow(t)
 	for from, gap := range map[string]string{"sluice.>": "has missed 3 messages", "sluice.other": ""} {
 		bubble(t, func(t *testing.T) {
 			hub, dir := restrictedHub(t, server.Options{}, jetstream.StreamConfig{MaxMsgs: 2}, "sluice.>"), t.TempDir()
@@ -349,6 +359,7 @@ func TestDownlinkReportsWhatItsStreamHasDeleted(t *testing.T) {
 }
 
 func TestRestoredStreamCausesNoRepeats(t *testing.T) {
+	fixture.Slow(t)
 	for _, c := range []struct {
 		lost, added int
 		gap         string
@@ -372,6 +383,7 @@ func TestRestoredStreamCausesNoRepeats(t *testing.T) {
 }
 
 func TestDownlinkFollowsAConsumerThatAnOperatorHasRecreated(t *testing.T) {
+	fixture.Slow(t)
 	for policy, want := range map[jetstream.DeliverPolicy]string{jetstream.DeliverAllPolicy: "a a b c", jetstream.DeliverNewPolicy: "a c"} {
 		bubble(t, func(t *testing.T) {
 			hub, dir := restrictedHub(t, server.Options{}, jetstream.StreamConfig{}), t.TempDir()
@@ -422,6 +434,7 @@ func (m *commandModel) fetch() (gap string) {
 var commandSeeds = flag.Uint64("command-seeds", 4, "number of seeds of the model test of downlinks")
 
 func TestCommandsAreStoredOnceOrReported(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range *commandSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { runCommandModel(t, rand.New(rand.NewPCG(seed, 0))) })

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -66,6 +67,7 @@ func (q *commandQueue) backup() string {
 }
 
 func TestDownlinkResumesAfterItsLastMessageWhenTheBrokerLosesData(t *testing.T) {
+	fixture.Slow(t)
 	t.Run("Sluice", func(t *testing.T) { testBrokerLosesData(t, nil) })
 	t.Run("Apache", func(t *testing.T) { testBrokerLosesData(t, likeApache{}) })
 }
@@ -113,6 +115,7 @@ func testBrokerLosesData(t *testing.T, guard remoting.Guard) {
 }
 
 func TestDownlinkWithoutAPositionRepeatsOneBatchAtMost(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		q, dir, bodies := newCommandQueue(t), t.TempDir(), numbered("c", 50)
 		q.send(bodies...)
@@ -158,6 +161,7 @@ func (c commander) publishAll(bodies []string) []string {
 var consumerWrites = []string{"$JS.API.CONSUMER.CREATE.>", "$JS.API.CONSUMER.DURABLE.>", "$JS.API.STREAM.>", "sluice.>"}
 
 func TestDownlinkCreatesItsConsumerWithinLimits(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		server server.JSLimitOpts
 		stream jetstream.StreamConsumerLimits
@@ -176,6 +180,7 @@ func TestDownlinkCreatesItsConsumerWithinLimits(t *testing.T) {
 }
 
 func TestDownlinkUsesAConsumerThatItMayNotUpdate(t *testing.T) {
+	fixture.Slow(t)
 	for name, config := range map[string]jetstream.ConsumerConfig{
 		"defaults":        {},
 		"max_ack_pending": {MaxAckPending: 3},
@@ -210,6 +215,7 @@ func TestDownlinkUsesAConsumerThatItMayNotUpdate(t *testing.T) {
 }
 
 func TestDownlinkSaysWhyItCannotUseAConsumer(t *testing.T) {
+	fixture.Slow(t)
 	for reason, config := range map[string]jetstream.ConsumerConfig{
 		"Permissions Violation": {Durable: "other"},
 		"ack policy":            {Durable: "edge", AckPolicy: jetstream.AckNonePolicy},
@@ -232,6 +238,7 @@ func TestDownlinkSaysWhyItCannotUseAConsumer(t *testing.T) {
 }
 
 func TestRecreatedConsumerStartsAfterTheLastMessage(t *testing.T) {
+	fixture.Slow(t)
 	for _, retention := range []jetstream.RetentionPolicy{jetstream.LimitsPolicy, jetstream.WorkQueuePolicy} {
 		t.Run(retention.String(), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -251,6 +258,7 @@ func TestRecreatedConsumerStartsAfterTheLastMessage(t *testing.T) {
 }
 
 func TestDownlinkDecompressesBodies(t *testing.T) {
+	fixture.Slow(t)
 	kinds := map[string]message.SysFlag{"zlib": message.CompressionZlib, "lz4": message.CompressionLZ4, "zstd": message.CompressionZstd}
 	bubble(t, func(t *testing.T) {
 		hub, q := natsCommander(t), newCommandQueue(t)
@@ -269,6 +277,7 @@ func TestDownlinkDecompressesBodies(t *testing.T) {
 }
 
 func TestDeniedPublishDoesNotDisturbADownlinkOnTheSameConnection(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		hub := restrictedHub(t, server.Options{}, jetstream.StreamConfig{}, "sluice.readings")
 		s := hub.startEdge(t, t.TempDir())

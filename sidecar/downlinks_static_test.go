@@ -14,6 +14,7 @@ import (
 )
 
 func TestDownlinkFollowsAStaticQueueThereAndBack(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		q, brokers := newCommandQueue(t), map[string]*broker.Broker{}
 		q.stop()

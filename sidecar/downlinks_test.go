@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -118,6 +119,7 @@ func (i *instance) wantCommands(want ...string) {
 }
 
 func TestDownlinkStartsOfflineKeepsOrderAndPassesBadAndExpiredMessages(t *testing.T) {
+	fixture.Slow(t)
 	withCommanders(t, func(t *testing.T, c commander) {
 		dir, bodies := t.TempDir(), numbered("c", 50)
 		s := c.startEdge(t, dir)
@@ -147,6 +149,7 @@ func TestDownlinkStartsOfflineKeepsOrderAndPassesBadAndExpiredMessages(t *testin
 }
 
 func TestTopicThatGoesUpAndComesDownMakesNoLoop(t *testing.T) {
+	fixture.Slow(t)
 	withCommanders(t, func(t *testing.T, c commander) {
 		c.publish("down", "")
 		s := c.startEdge(t, t.TempDir())
@@ -186,7 +189,10 @@ func TestDownlinkAcknowledgesOnlyWhatIsFlushed(t *testing.T) {
 	})
 }
 
-func TestDownlinkIsChangedByAReload(t *testing.T) { bubble(t, testDownlinkIsChangedByAReload) }
+func TestDownlinkIsChangedByAReload(t *testing.T) {
+	fixture.Slow(t)
+	bubble(t, testDownlinkIsChangedByAReload)
+}
 
 func testDownlinkIsChangedByAReload(t *testing.T) {
 	c := rocketCommander(t)
@@ -220,6 +226,7 @@ func (b *brittle) Dial(ctx context.Context) (*nats.Conn, error) {
 }
 
 func TestSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, testSubscriptionComesBackInOrderAfterEachLostConnection)
 }
 

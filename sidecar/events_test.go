@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -77,7 +78,10 @@ func (i *instance) commitEvents(group, id string, want int) {
 	}
 }
 
-func TestEventsGoOnBehindTheLastEventID(t *testing.T) { bubble(t, testEventsGoOnBehindTheLastEventID) }
+func TestEventsGoOnBehindTheLastEventID(t *testing.T) {
+	fixture.Slow(t)
+	bubble(t, testEventsGoOnBehindTheLastEventID)
+}
 
 func testEventsGoOnBehindTheLastEventID(t *testing.T) {
 	dir := t.TempDir()

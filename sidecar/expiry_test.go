@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -11,6 +12,7 @@ import (
 )
 
 func TestStoredCommandExpires(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		var clocks hostclock.Host
 		c, dir := rocketCommander(t), t.TempDir()
@@ -51,6 +53,7 @@ func TestStoredCommandExpires(t *testing.T) {
 }
 
 func TestStepAtTheCoreChangesNoAgeOfACommand(t *testing.T) {
+	fixture.Slow(t)
 	for _, ahead := range [][2]time.Duration{{unsetClock, 0}, {0, 72 * time.Hour}, {time.Hour, 0}} {
 		bubble(t, func(t *testing.T) {
 			core := startCluster(t)
@@ -75,6 +78,7 @@ func TestStepAtTheCoreChangesNoAgeOfACommand(t *testing.T) {
 }
 
 func TestCommandThatAClockAheadHasDatedExpiresAfterARestart(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		c := commanderAt(t, core)

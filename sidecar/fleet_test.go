@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sidecar/lanes"
@@ -117,6 +118,7 @@ func (c *cluster) onlyEdge() fleet.Edge {
 }
 
 func TestTheCoreSeesBacklogAndDeadLettersAndThenSilence(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		edge, _ := startReporting(t, core.namesrv, "plant7", lanes.Profile{Rate: 400})
@@ -196,6 +198,7 @@ func TestTheCoreTellsAResetFromALostLinkAndFromAShutdown(t *testing.T) {
 }
 
 func TestAReportFollowsAnOutage(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		edge, link := startReporting(t, core.namesrv, "plant7", lanes.Profile{DailyBudget: 1 << 20})
@@ -213,6 +216,7 @@ func TestAReportFollowsAnOutage(t *testing.T) {
 }
 
 func TestTheCoreSeesALoss(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		edge, _ := startReporting(t, core.namesrv, "plant7", lanes.Profile{})
@@ -230,6 +234,7 @@ func TestTheCoreSeesALoss(t *testing.T) {
 }
 
 func TestTheStatusSaysThatAnotherUserHasTheId(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		req := protocol.NewRequest(protocol.ReportEdge, nil, (&fleet.Report{Edge: "plant7"}).Append(nil))
@@ -255,6 +260,7 @@ func TestTheStatusSaysThatAnotherUserHasTheId(t *testing.T) {
 }
 
 func TestReportsTakeAHundredthOfTheBudgetAndEndWithIt(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		const budget = 8 << 20
 		core := startCluster(t)
@@ -300,6 +306,7 @@ func serveSilence(t *testing.T) (addr string) {
 }
 
 func TestFailedReportsAreNoMoreFrequentThanTheBudgetAllows(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		const budget = 1 << 20
 		edge, link := startReporting(t, serveSilence(t), "plant7", lanes.Profile{DailyBudget: budget})
@@ -359,6 +366,7 @@ func serveForeignCluster(t *testing.T, language protocol.Language) (addr string)
 }
 
 func TestOtherBrokersGetNoReportsOrFew(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct {
 		language    protocol.Language
 		least, most int64

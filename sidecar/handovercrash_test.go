@@ -5,10 +5,12 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestStateLeftByACrashAfterAHandoverBringsNoCursorBack(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		s := start(t, dir, map[string]upstream.Sender{"first": core.newSender()}, singleQueue)

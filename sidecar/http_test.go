@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/web"
@@ -243,6 +244,7 @@ func pathEscape(name string) string {
 }
 
 func TestOrderingKeyChoosesTheQueueAsJavaDoes(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, testOrderingKeyChoosesTheQueueAsJavaDoes)
 }
 

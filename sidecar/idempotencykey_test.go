@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
@@ -29,6 +30,7 @@ func (i *instance) loggedBodies(topic string) (bodies []string) {
 }
 
 func TestRequestWithAnIdempotencyKeyIsStoredOnce(t *testing.T) {
+	fixture.Slow(t)
 	for name, r := range map[string]struct {
 		query, kind, body, other string
 		want                     []string

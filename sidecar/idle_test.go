@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/client/clienttest"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -173,6 +174,7 @@ func (i *instance) upstreamState() lanes.State { return i.sidecar.lanes.Status()
 
 // A spool's maintenance makes virtual time expensive, so whole nodes run only for the first idle minutes.
 func TestAnIdleSidecarSendsOnlyReportsAndGetsPingsOnlyForADownlink(t *testing.T) {
+	fixture.Slow(t)
 	server, client := loopbackTLS()
 	bubble(t, func(t *testing.T) {
 		link := &carrier{Network: network}
@@ -272,6 +274,7 @@ func runWithoutSpool(t *testing.T, sender *upstream.RocketMQ, topics, downlinks 
 }
 
 func TestAnIdleDayCostsLittle(t *testing.T) {
+	fixture.Slow(t)
 	server, client := loopbackTLS()
 	for _, tt := range []struct {
 		name      string
@@ -314,6 +317,7 @@ func TestAnIdleDayCostsLittle(t *testing.T) {
 }
 
 func TestAnIdleEdgeStaysOnlineAndAVanishedOneBecomesQuiet(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		hub, link := startCluster(t), &carrier{Network: network}
 		edge, list := startIdleEdge(t, hub.namesrv, link, nil), hub.caller()
@@ -342,6 +346,7 @@ func TestAnIdleEdgeStaysOnlineAndAVanishedOneBecomesQuiet(t *testing.T) {
 }
 
 func TestAnIdleEdgeFindsALossAndItsDownlinkAfterAnUnheardRestart(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		hub, link := startCluster(t), &carrier{Network: network}
 		hub.setQueues("commands", 1)
@@ -365,6 +370,7 @@ func TestAnIdleEdgeFindsALossAndItsDownlinkAfterAnUnheardRestart(t *testing.T) {
 }
 
 func TestAnIdleDownlinkFindsNewQueues(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		hub := startCluster(t)
 		hub.setQueues("commands", 1)

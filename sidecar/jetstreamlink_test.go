@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/sidecar/downlink"
@@ -89,6 +90,7 @@ func (c billedConn) Write(p []byte) (int, error) {
 }
 
 func TestAtomicBatchesOfAllQueuesShareARoundTrip(t *testing.T) {
+	fixture.Slow(t)
 	const roundTrip, perQueue = 200 * time.Millisecond, 4000
 	for queues, want := range map[int]uint64{4: 3500, 16: 12_000} {
 		bubble(t, func(t *testing.T) {
@@ -125,6 +127,7 @@ func TestAtomicBatchesOfAllQueuesShareARoundTrip(t *testing.T) {
 
 // It runs only the sender and the downlinks, because a day of a whole sidecar's timers takes too long.
 func TestIdleJetStreamUpstreamIsQuietForADay(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		hub, commands := startDistantHub(t, 200*time.Millisecond), make(chan string, 1)
 		sender, settings := hub.senders()["core"], downlink.Settings{}
@@ -162,6 +165,7 @@ func TestIdleJetStreamUpstreamIsQuietForADay(t *testing.T) {
 }
 
 func TestIdleJetStreamDownlinkFindsADeadLinkAndADeletedConsumer(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		hub := startDistantHub(t, 200*time.Millisecond)
 		s := start(t, t.TempDir(), hub.senders(), func(o *setup) {

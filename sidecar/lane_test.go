@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
@@ -26,7 +27,10 @@ func oneQueue(n int) func(*setup) {
 
 // TestOrderIsKeptWhateverFailsWhere fails a batch of five at each position, in
 // each way, with more messages behind it.
-func TestOrderIsKeptWhateverFailsWhere(t *testing.T) { bubble(t, testOrderIsKeptWhateverFailsWhere) }
+func TestOrderIsKeptWhateverFailsWhere(t *testing.T) {
+	fixture.Slow(t)
+	bubble(t, testOrderIsKeptWhateverFailsWhere)
+}
 
 func testOrderIsKeptWhateverFailsWhere(t *testing.T) {
 	const size = 5
@@ -127,6 +131,7 @@ func testCursorMovesOnlyWithAcknowledgement(t *testing.T) {
 // TestNothingIsLostWhenStoppedAtAnyMoment stops the sidecar again and again
 // while messages come in and an unreliable upstream takes them.
 func TestNothingIsLostWhenStoppedAtAnyMoment(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, testNothingIsLostWhenStoppedAtAnyMoment)
 }
 
@@ -276,7 +281,10 @@ func testDeletedTopicStartsAnew(t *testing.T) {
 // first message that it then refuses for good must not hold up the rest: a full
 // spool drains in no other way. It happens three times, so the room for it must
 // be there again.
-func TestParkingGoesOnInAFullSpool(t *testing.T) { bubble(t, testParkingGoesOnInAFullSpool) }
+func TestParkingGoesOnInAFullSpool(t *testing.T) {
+	fixture.Slow(t)
+	bubble(t, testParkingGoesOnInAFullSpool)
+}
 
 func testParkingGoesOnInAFullSpool(t *testing.T) {
 	const segment, limit = 64 << 10, 192 << 10

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -101,6 +102,7 @@ func withHookPolicy(p streams.Policy) func(*setup) {
 }
 
 func TestEdgesDoNotWaitForEachOther(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		server := startWebhook(t)
 		p := sidecarProducer(t, start(t, t.TempDir(), httpUpstream(server.url), nil))
@@ -131,6 +133,7 @@ func TestEdgesDoNotWaitForEachOther(t *testing.T) {
 }
 
 func TestEdgesAtTheHTTPInputDoNotWaitForEachOther(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		server := startWebhook(t)
 		hub := start(t, t.TempDir(), httpUpstream(server.url), nil)
@@ -149,6 +152,7 @@ func TestEdgesAtTheHTTPInputDoNotWaitForEachOther(t *testing.T) {
 }
 
 func TestEdgeStaysInOrderWhenItGetsAndLosesItsQueue(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		dir, server, bodies := t.TempDir(), startWebhook(t), numbered("n", 40)
 		for i, key := range []string{"device", "", "", "device"} {
@@ -198,6 +202,7 @@ func TestSenderOfMovedRequestsSeesTheOffsetsOfItsQueue(t *testing.T) {
 }
 
 func TestStatusAdvisesOrderNoneForRequestsThatFallBehind(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		hub := start(t, t.TempDir(), httpUpstream(startWebhook(t).url), nil)
 		p := sidecarProducer(t, hub)

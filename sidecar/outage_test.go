@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -55,6 +56,7 @@ func (i *instance) health() (int, status.Report) {
 }
 
 func TestProducersDoNotFeelAnUpstreamThatIsAway(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, testProducersDoNotFeelAnUpstreamThatIsAway)
 }
 
@@ -98,6 +100,7 @@ func testProducersDoNotFeelAnUpstreamThatIsAway(t *testing.T) {
 }
 
 func TestFullSpoolRefusesAndTakesAgainOnceDrained(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, testFullSpoolRefusesAndTakesAgainOnceDrained)
 }
 

@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 // The sidecar has fewer queues than the core, so one local queue feeds several upstream ones.
 func TestForwardedMessagesArriveInTheQueueOfTheirPriority(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, oneQueue(10))

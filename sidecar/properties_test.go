@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -47,6 +48,7 @@ func readOrders(t *testing.T, namesrv string) (all []*message.Message) {
 // TestLevelAndTransactionShowEverywhere sends through two sidecars in a row to a broker. Consumers of all
 // three see DELAY and TRAN_MSG, and the level is waited for once, wherever that happens.
 func TestLevelAndTransactionShowEverywhere(t *testing.T) {
+	fixture.Slow(t)
 	for _, outage := range []time.Duration{0, 40 * time.Second} {
 		bubble(t, func(t *testing.T) {
 			broker := startCluster(t)
@@ -106,6 +108,7 @@ func TestKeptLevelIsNotForwardedAsADelay(t *testing.T) {
 // TestAcceptedPropertiesFitUpstream: the longest properties that a sidecar accepts reach a broker, also
 // through a second sidecar, and one byte more is rejected at once.
 func TestAcceptedPropertiesFitUpstream(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		broker := startCluster(t)
 		relay := start(t, t.TempDir(), core(senderTo(t, broker.namesrv)), oneQueue(10))
@@ -167,6 +170,7 @@ func (i *instance) gapSummary() string {
 }
 
 func TestDroppedOneWaySendsGetGapRecords(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		stalled := newScript(func(int, string, []message.Message) verdict { return verdict{err: errScripted} })
 		s := start(t, t.TempDir(), core(stalled), withPolicy(streams.Policy{MaxMessages: 1, WhenFull: streams.Reject}))
@@ -202,6 +206,7 @@ func TestDroppedOneWaySendsGetGapRecords(t *testing.T) {
 }
 
 func TestDeletedTopicFreesItsDelayedQuotaAtOnce(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		dir, up, policy := t.TempDir(), newScript(nil), withPolicy(streams.Policy{MaxMessages: 2})
 		s := start(t, dir, core(up), policy)

@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestReconcileKnowsDroppedDeadLettersAfterARename(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		startAs := func(name string) *instance {
@@ -37,6 +39,7 @@ func TestReconcileKnowsDroppedDeadLettersAfterARename(t *testing.T) {
 }
 
 func TestReconcileAfterAReplayOfMessagesThatHadOvertaken(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, overtakingOnASlowLink)

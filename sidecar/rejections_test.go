@@ -43,6 +43,7 @@ func writeTo(t *testing.T, address, data string) {
 }
 
 func TestProducerThatIsAlwaysRejectedIsReported(t *testing.T) {
+	fixture.Slow(t)
 	type action = func(*testing.T, *instance)
 	const path, foreign = "/v1/topics/logs/messages", "\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00\r\n\r\n"
 	post := func(path, mediaType, body string, headers ...string) action {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -98,8 +99,8 @@ func (i *instance) relayNumber(path string, n int) {
 	}
 }
 
-//test:long
 func TestRelayedBacklogLeavesInFewRoundTrips(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		paths                    []string
 		n, perSecond, mostAtOnce int
@@ -121,8 +122,8 @@ func TestRelayedBacklogLeavesInFewRoundTrips(t *testing.T) {
 	}
 }
 
-//test:long
 func TestUnorderedRequestsUseSeveralConnectionsAndLiveOnesGoFirst(t *testing.T) {
+	fixture.Slow(t)
 	const backlog = 1000
 	for limit, within := range map[int]time.Duration{0: 10 * time.Second, 10: 80 * time.Second} {
 		bubble(t, func(t *testing.T) {
@@ -143,8 +144,8 @@ func TestUnorderedRequestsUseSeveralConnectionsAndLiveOnesGoFirst(t *testing.T) 
 	}
 }
 
-//test:long
 func TestStatusNamesTheBatchSizeThatLimitsABacklog(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		i := start(t, t.TempDir(), httpUpstream(startWebhook(t).url), func(s *setup) {
 			u := s.Upstreams["up"]

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -72,6 +73,7 @@ func (i *instance) wantHealth(want status.Verdict) {
 func singleQueue(s *setup) { s.DefaultQueues = 1 }
 
 func TestARestoredBrokerGetsWhatItLostEvenWithoutTraffic(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
@@ -94,6 +96,7 @@ func TestARestoredBrokerGetsWhatItLostEvenWithoutTraffic(t *testing.T) {
 }
 
 func TestALossBeyondTheSpoolIsAProblemUntilItIsDismissed(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
@@ -129,6 +132,7 @@ func overtakingOnASlowLink(s *setup) {
 }
 
 func TestLostMessagesThatHadOvertakenAreSentAgain(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, overtakingOnASlowLink)
@@ -159,6 +163,7 @@ func TestLostMessagesThatHadOvertakenAreSentAgain(t *testing.T) {
 }
 
 func TestReplaySendsAgainFromATimeAndReportsIt(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
@@ -180,6 +185,7 @@ func TestReplaySendsAgainFromATimeAndReportsIt(t *testing.T) {
 }
 
 func TestMovingToAnotherClusterIsNoLoss(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		old, next := startCluster(t), startCluster(t) // their brokers have the same name
 		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": old.newSender()}, singleQueue)
@@ -224,6 +230,7 @@ func forgetNotes(t *testing.T, dir string) (crash func()) {
 }
 
 func TestALossIsFoundAfterACrashOfTheSidecarButFilteredMessagesAreNone(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		filtering := func(s *setup) { s.DefaultQueues, s.Lanes[0].Filter = 1, "TAGS IS NULL" }
@@ -250,6 +257,7 @@ func TestALossIsFoundAfterACrashOfTheSidecarButFilteredMessagesAreNone(t *testin
 }
 
 func TestADroppedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
@@ -272,6 +280,7 @@ func TestADroppedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 }
 
 func TestAReplayedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		padding := func(s *setup) { s.DefaultQueues, s.Lanes[0].Body = 1, "{body}"+strings.Repeat("x", 40<<10) }
@@ -294,6 +303,7 @@ func TestAReplayedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 }
 
 func TestARenameAfterACrashKeepsTheBrokersCursorOfAQueueWithoutASavedOne(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
@@ -310,6 +320,7 @@ func TestARenameAfterACrashKeepsTheBrokersCursorOfAQueueWithoutASavedOne(t *test
 }
 
 func TestARestoreToBeforeAReplayIsAPossibleLossOfOlderMessages(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, singleQueue)

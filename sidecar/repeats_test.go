@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -23,6 +24,7 @@ func (i *instance) wantNumbered(sequence string, code protocol.ResponseCode, lev
 }
 
 func TestARepeatPassesAFullStreamAndWaitsForItsLevel(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		up := unreachable()
 		i := start(t, t.TempDir(), core(up), withPolicy(streams.Policy{MaxMessages: 1, Ack: protocol.LevelUpstream, AckTimeout: 5 * time.Second}))

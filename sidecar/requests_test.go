@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
@@ -27,6 +28,7 @@ func (i *instance) expectRequest(clientID string, code protocol.ResponseCode, re
 }
 
 func TestRequestThatCanGetNoReplyIsRejected(t *testing.T) {
+	fixture.Slow(t)
 	const notRocketMQ = "topic rpc has no local consumer, and upstream jet is not RocketMQ"
 	run := func(name string, lanes []LaneRule, test func(*instance, *cluster)) {
 		t.Run(name, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -71,6 +72,7 @@ func TestProducersCannotWriteGapRecords(t *testing.T) {
 }
 
 func TestChainedSidecarRelaysGapRecords(t *testing.T) {
+	fixture.Slow(t)
 	t.Run("default group", func(t *testing.T) { testChainedSidecar(t, "") })
 	t.Run("custom group", func(t *testing.T) { testChainedSidecar(t, "plant-7") })
 }

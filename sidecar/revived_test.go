@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -15,6 +16,7 @@ import (
 )
 
 func TestRevivedMessagesCountAsBacklogAndKeepTheirOrder(t *testing.T) {
+	fixture.Slow(t)
 	for order, want := range map[streams.Order][]string{streams.OrderQueue: {"a1", "b1", "a2"}, streams.LatestWins: {"b1", "a2"}} {
 		bubble(t, func(t *testing.T) {
 			core, dir, host, link := startCluster(t), t.TempDir(), new(hostclock.Host), &carrier{Network: network}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
@@ -91,6 +92,7 @@ func (c *cluster) bodies(topic string) (all []string) {
 }
 
 func TestARingStopsUntilAnyOfItsSidecarsIsCorrected(t *testing.T) {
+	fixture.Slow(t)
 	for size := 1; size <= 3; size++ {
 		for corrected := range size {
 			t.Run(fmt.Sprintf("site %d of %d", corrected, size), func(t *testing.T) {
@@ -127,6 +129,7 @@ func testRing(t *testing.T, size, corrected int) {
 }
 
 func TestARingStopsOnlyItsTopicEvenIfThatIsRenamed(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		sites := startRing(t, 2, func(r *LaneRule) { r.Rename = "x{topic}" })
 		sites[0].must("orders", "a")
@@ -139,6 +142,7 @@ func TestARingStopsOnlyItsTopicEvenIfThatIsRenamed(t *testing.T) {
 }
 
 func TestTwoSidecarsExchangeTheirOwnMessages(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		sites := startRing(t, 2, func(r *LaneRule) { r.Filter = "SLUICE_EDGE IS NULL" })
 		for _, site := range sites {
@@ -156,6 +160,7 @@ func TestTwoSidecarsExchangeTheirOwnMessages(t *testing.T) {
 }
 
 func TestADiamondAndARepublishedMessageAreNoRing(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
 		sites := []*instance{

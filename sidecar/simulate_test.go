@@ -131,6 +131,7 @@ func (r *rehearsal) drain(p *simulate.Prediction) {
 }
 
 func TestSimulationPredictsARealSidecar(t *testing.T) {
+	fixture.Slow(t)
 	flow := func(name string, rate float64, p streams.Policy) simulate.Flow {
 		p.Name, p.Topics = name, []string{name}
 		return simulate.Flow{Policy: p, Rate: rate, RecordBytes: 4000, Links: []string{"core"}}

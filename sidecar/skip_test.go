@@ -74,6 +74,7 @@ func skipStoredMessage(t *testing.T, sender upstream.Sender, link *deafNetwork, 
 }
 
 func TestSkipOfAMessageThatABrokerHasStored(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, link := startCluster(t), &deafNetwork{Network: network}
 		sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: link})
@@ -90,6 +91,7 @@ func TestSkipOfAMessageThatABrokerHasStored(t *testing.T) {
 }
 
 func TestSkipOfAMessageThatJetStreamHasStored(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		jet, link := startJetStream(t), &deafNetwork{Network: network}
 		sender, err := upstream.NewNATS(upstream.NATSOptions{URL: jet.URL(), Network: link, Stream: "EDGE", Subject: "edge.{topic}", Create: &upstream.StreamOptions{}})

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -116,6 +117,7 @@ func withDatedSite(t *testing.T, ahead time.Duration, test func(*datedSite)) {
 }
 
 func TestUnsentMessagesLeaveWithTrueTimes(t *testing.T) {
+	fixture.Slow(t)
 	for name, set := range map[string]func(*datedSite){
 		"running": func(s *datedSite) { s.Set(0) },
 		"twice": func(s *datedSite) {
@@ -151,6 +153,7 @@ func TestUnsentMessagesLeaveWithTrueTimes(t *testing.T) {
 }
 
 func TestUnansweredMessageKeepsItsTime(t *testing.T) {
+	fixture.Slow(t)
 	withDatedSite(t, -time.Hour, func(s *datedSite) {
 		s.silent.Store(true)
 		s.serve()
@@ -165,6 +168,7 @@ func TestUnansweredMessageKeepsItsTime(t *testing.T) {
 }
 
 func TestUnansweredMessageKeepsItsCorrection(t *testing.T) {
+	fixture.Slow(t)
 	withDatedSite(t, unsetClock, func(s *datedSite) {
 		s.read()
 		s.Set(20 * time.Second)
@@ -192,6 +196,7 @@ func TestReplayHasTrueTimes(t *testing.T) {
 }
 
 func TestBootWithoutDateIsReportedUntilDismissed(t *testing.T) {
+	fixture.Slow(t)
 	withDatedSite(t, unsetClock, func(s *datedSite) {
 		s.read()
 		s.read()
@@ -209,6 +214,7 @@ func TestBootWithoutDateIsReportedUntilDismissed(t *testing.T) {
 }
 
 func TestPauseMovesNoSynchronizedTime(t *testing.T) {
+	fixture.Slow(t)
 	withDatedSite(t, unsetClock, func(s *datedSite) {
 		s.read()
 		s.Synchronize()
@@ -223,6 +229,7 @@ func TestPauseMovesNoSynchronizedTime(t *testing.T) {
 
 // Both hosts boot at the time of their shutdown, and are set later.
 func TestWrongClocksConfirmEachOther(t *testing.T) {
+	fixture.Slow(t)
 	for _, heardAgain := range []bool{true, false} {
 		withDatedSite(t, -time.Hour, func(s *datedSite) {
 			hear := func() { s.edge.spool.Clock().Observe("upstream core", s.Now(), 0) }
@@ -246,6 +253,7 @@ func TestWrongClocksConfirmEachOther(t *testing.T) {
 }
 
 func TestUpstreamDatesMessagesWhileTheClockIsNotSet(t *testing.T) {
+	fixture.Slow(t)
 	withDatedSite(t, unsetClock, func(s *datedSite) {
 		s.read()
 		s.edge.spool.Clock().Observe("upstream core", time.Now(), 0)
@@ -259,6 +267,7 @@ func TestUpstreamDatesMessagesWhileTheClockIsNotSet(t *testing.T) {
 }
 
 func TestClockThatARebootCorrectsIsReported(t *testing.T) {
+	fixture.Slow(t)
 	withDatedSite(t, time.Hour, func(s *datedSite) {
 		s.tellsTime.Store(true)
 		s.serve()

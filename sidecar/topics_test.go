@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -61,6 +62,7 @@ func (i *instance) setQueues(topic string, n int32) {
 }
 
 func TestTopicFirstUsedOfflineGrowsOnlyIfNoKeyCanMove(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		dir, up := t.TempDir(), newIntermittent()
 		s := start(t, dir, map[string]upstream.Sender{"up": up}, nil)
@@ -171,6 +173,7 @@ func TestUnroutedTopicIsNamedUntilSomethingReadsIt(t *testing.T) {
 }
 
 func TestSidecarWithoutLanesNamesBoundedlyAndStaysOK(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		var log logBuffer
 		s := start(t, t.TempDir(), nil, func(s *setup) { s.Logger = slog.New(slog.NewTextHandler(&log, nil)) })

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream"
@@ -38,6 +39,7 @@ func (c *requestCounts) during(f func()) map[protocol.RequestCode]int {
 }
 
 func TestTheOtherRequestsOfATrickleDoNotGrowWithItsTopics(t *testing.T) {
+	fixture.Slow(t)
 	const seconds = 200
 	for _, count := range []int{20, 200} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -59,6 +60,7 @@ func TestDrainsFailForDeadLettersAndWhatTheyBlock(t *testing.T) {
 }
 
 func TestDrainsWaitForDelayedMessages(t *testing.T) {
+	fixture.Slow(t)
 	for name, send := range delayForms {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/namesrv"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -187,6 +188,7 @@ func (o sentOrder) produce(t *testing.T, random *rand.Rand, s *instance, p *clie
 // and both kinds of upstream, each of which is away for a while, and restarts
 // the sidecar in between.
 func TestRealUpstreamsGetEverythingInOrder(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, testRealUpstreamsGetEverythingInOrder)
 }
 
@@ -275,7 +277,10 @@ func checkStream(t *testing.T, stored []*jetstream.RawStreamMsg, sent sentOrder)
 
 // TestBrokersRefusalsAreParked lets a real broker refuse what is larger than it
 // takes.
-func TestBrokersRefusalsAreParked(t *testing.T) { bubble(t, testBrokersRefusalsAreParked) }
+func TestBrokersRefusalsAreParked(t *testing.T) {
+	fixture.Slow(t)
+	bubble(t, testBrokersRefusalsAreParked)
+}
 
 func testBrokersRefusalsAreParked(t *testing.T) {
 	core := startCluster(t)

@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestTheCoreTellsAnEdgeHowWrongItsClockIs(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{startCluster(t).namesrv}, Network: network})
 		if err != nil {

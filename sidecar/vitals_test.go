@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/upstream"
@@ -44,6 +45,7 @@ func TestVitalsCombineProbesAndProblemsOfChosenUpstreams(t *testing.T) {
 }
 
 func TestVitalsLeaveOutAnUpstreamWithoutBudget(t *testing.T) {
+	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		edge, _ := startReporting(t, startCluster(t).namesrv, "plant7", lanes.Profile{DailyBudget: 64 << 10})
 		wantVitals(t, edge, "core", map[string]error{"the sidecar": nil, "upstream core": nil})

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sluicetest"
 )
 
@@ -22,6 +23,7 @@ func check(t *testing.T, err error) {
 }
 
 func TestServersAreReadyAndSeparate(t *testing.T) {
+	fixture.Slow(t)
 	for name, settings := range map[string][]string{
 		"defaults":       nil,
 		"authentication": {"access.authentication=true", "access.admin.user=admin", "access.admin.password=test-secret"},

@@ -89,6 +89,7 @@ func (s *agingStore) wantDeleted(after time.Duration, want bool) {
 }
 
 func TestAClockThatJumpsAheadDeletesNothing(t *testing.T) {
+	fixture.Slow(t)
 	withAgingStore(t, func(s *agingStore) {
 		s.host.Synchronize()
 		s.run(s.host.Boot())
@@ -106,6 +107,7 @@ func TestAClockThatJumpsAheadDeletesNothing(t *testing.T) {
 }
 
 func TestWrongStoreTimesChangeNoAge(t *testing.T) {
+	fixture.Slow(t)
 	for _, ahead := range []time.Duration{-86 * 365 * 24 * time.Hour, -tenDays, tenDays} {
 		withAgingStore(t, func(s *agingStore) {
 			s.host.Set(ahead)
@@ -137,6 +139,7 @@ func TestTimeOffCountsOnceItIsConfirmed(t *testing.T) {
 }
 
 func TestTimeOffNeedsTheClocksOfTheGroup(t *testing.T) {
+	fixture.Slow(t)
 	withAgingStore(t, func(s *agingStore) {
 		s.options.PeerLimits = func() ([]deletion.Limits, bool) {
 			topics := deletion.TopicAges{{Topics: []string{"T"}, MaxAge: time.Hour}}
@@ -155,6 +158,7 @@ func TestTimeOffNeedsTheClocksOfTheGroup(t *testing.T) {
 }
 
 func TestShortBootsAddUp(t *testing.T) {
+	fixture.Slow(t)
 	withAgingStore(t, func(s *agingStore) {
 		s.run(s.host.Boot())
 		s.fill()
@@ -172,6 +176,7 @@ func TestShortBootsAddUp(t *testing.T) {
 }
 
 func TestAStoreWithoutAgesGoesByPossibleStoreTimes(t *testing.T) {
+	fixture.Slow(t)
 	for ahead, old := range map[time.Duration]bool{0: true, -86 * 365 * 24 * time.Hour: false, tenDays: false} {
 		t.Run(fmt.Sprint(ahead), func(t *testing.T) {
 			withAgingStore(t, func(s *agingStore) {
@@ -197,6 +202,7 @@ func TestAStoreWithoutAgesGoesByPossibleStoreTimes(t *testing.T) {
 }
 
 func TestRecordsAfterATruncationAreYoung(t *testing.T) {
+	fixture.Slow(t)
 	for _, full := range []bool{false, true} {
 		withAgingStore(t, func(s *agingStore) {
 			s.run(s.host.Boot())
@@ -234,6 +240,7 @@ func TestTheLastTimeOutlastsBootsIn1970(t *testing.T) {
 }
 
 func TestAnEmptyStoreDoesNotSaveItsClockAgain(t *testing.T) {
+	fixture.Slow(t)
 	withAgingStore(t, func(s *agingStore) {
 		s.run(s.host.Boot())
 		time.Sleep(2 * time.Hour)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 )
@@ -109,7 +110,10 @@ func checkFlipped(t *testing.T, o Options, bodies map[string]bool) {
 	put(t, s, s.Queue("keyed", 0), "after")
 }
 
-func TestBitFlipsSample(t *testing.T) { bitFlips(t, 499) }
+func TestBitFlipsSample(t *testing.T) {
+	fixture.Slow(t)
+	bitFlips(t, 499)
+}
 
 // bitFlips flips one bit of every stride-th byte of a small store, one at a time. A stride of 1
 // flips every bit, in all four kinds of store.

@@ -84,7 +84,10 @@ func (e *edge) lifeOfCompressedFiles(hook func(faultfs.Op) *faultfs.Fault) {
 	}
 }
 
-func TestPowerCutWhileCompressingSample(t *testing.T) { powerCutWhileCompressing(t, 11) }
+func TestPowerCutWhileCompressingSample(t *testing.T) {
+	fixture.Slow(t)
+	powerCutWhileCompressing(t, 11)
+}
 
 // powerCutWhileCompressing cuts the power before every stride-th call.
 func powerCutWhileCompressing(t *testing.T, stride int) {
@@ -97,7 +100,10 @@ func powerCutWhileCompressing(t *testing.T, stride int) {
 	})
 }
 
-func TestAnyCallOfCompressingFailsSample(t *testing.T) { anyCallOfCompressingFails(t, 23) }
+func TestAnyCallOfCompressingFailsSample(t *testing.T) {
+	fixture.Slow(t)
+	anyCallOfCompressingFails(t, 23)
+}
 
 // anyCallOfCompressingFails lets every stride-th call find a full or failing disk, each in a run of its own.
 func anyCallOfCompressingFails(t *testing.T, stride int) {
@@ -137,7 +143,10 @@ func modelOfCompressedMessages(t *testing.T, seeds uint64, steps int) {
 	}
 }
 
-func TestModelOfCompressedMessagesSample(t *testing.T) { modelOfCompressedMessages(t, 1, 150) }
+func TestModelOfCompressedMessagesSample(t *testing.T) {
+	fixture.Slow(t)
+	modelOfCompressedMessages(t, 1, 150)
+}
 
 func TestCompressedMessagesOutliveLostMetadata(t *testing.T) {
 	e := newCompressingEdge(t, 5)
@@ -178,6 +187,7 @@ func (e *edge) seededFollower() *Spool {
 }
 
 func TestDamagedBlockIsLostUnlessAPeerHasIt(t *testing.T) {
+	fixture.Slow(t)
 	for name, lost := range map[string]int{"no peer": 4, "silent peer": 4, "peer": 0} {
 		fixture.Bubble(t, func(t *testing.T) {
 			e := newCompressingEdge(t, 5)

@@ -31,8 +31,8 @@ func (s *sizedStore) sendMixed(random int) bool {
 	return true
 }
 
-//test:long
 func TestCompressionStretchesTheStore(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		disk, limit int64
 		random      int   // bytes of a message

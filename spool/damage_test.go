@@ -8,11 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // F02, F12: one changed byte anywhere in a record is found; the messages
 // before it stay; nothing is read beyond the segment.
 func TestDamagedRecord(t *testing.T) {
+	fixture.Slow(t)
 	for _, where := range []string{"size", "size huge", "size negative", "magic", "queue offset", "body", "topic length", "properties length", "crc"} {
 		for _, last := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s/last=%v", where, last), func(t *testing.T) {
@@ -84,6 +87,7 @@ func damage(t *testing.T, file string, at, size int, where string) {
 
 // Damage at a segment's start and over its end, and a segment that is gone.
 func TestDamageAcrossSegments(t *testing.T) {
+	fixture.Slow(t)
 	tests := map[string]func(t *testing.T, files []string){
 		"first bytes of a segment": func(t *testing.T, f []string) { overwrite(t, f[2], 0, make([]byte, 8)) },
 		"a whole segment":          func(t *testing.T, f []string) { overwrite(t, f[1], 0, make([]byte, 64<<10)) },

@@ -14,6 +14,7 @@ import (
 // TestDeletionCostsTheSame: deleting a topic writes as much, and syncs as often, when it is
 // the thousandth, and the sums that checkpoints tell stay right.
 func TestDeletionCostsTheSame(t *testing.T) {
+	fixture.Slow(t)
 	const topics = 600
 	for _, packed := range []bool{false, true} {
 		o := testOptions(t, t.TempDir())

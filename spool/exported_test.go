@@ -78,6 +78,7 @@ func mustOpenLikeExport(t testing.TB, o Options) *Spool {
 }
 
 func TestExportAndStartLeaveOutTheSameStrayFile(t *testing.T) {
+	fixture.Slow(t)
 	for name, base := range map[string]int64{"misaligned": 68 << 10, "distant": 3000 * 64 << 10} {
 		for _, lost := range []string{"nothing", checkpoint.FileName} {
 			t.Run(name+", "+lost+" lost", func(t *testing.T) {

@@ -107,6 +107,7 @@ func testNothingUndurableIsReadable(t *testing.T) {
 // F10, F20, F22, F51: an append that fails for whatever reason takes no offset,
 // leaves nothing in the log, and the next one succeeds.
 func TestFailedAppendLeavesNothing(t *testing.T) {
+	fixture.Slow(t)
 	for _, fault := range []error{syscall.ENOSPC, syscall.EIO, syscall.EROFS} {
 		for _, written := range []int{0, 3, 100, 900, 1 << 20} {
 			t.Run(fmt.Sprintf("%v after %d bytes", fault, written), func(t *testing.T) {

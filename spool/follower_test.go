@@ -181,6 +181,7 @@ func TestFollowerRebuildsAroundReleasedRecords(t *testing.T) {
 }
 
 func TestFollowerDerivesTombstones(t *testing.T) {
+	fixture.Slow(t)
 	// When the follower stops, if at all, before it has dispatched the new topic.
 	for _, reopenAs := range []Role{Standalone, Follower, Leader} {
 		eachLayout(t, func(t *testing.T, o Options) {

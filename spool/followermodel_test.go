@@ -45,7 +45,10 @@ type group struct {
 
 // TestPromotedFollowerEqualsLeader mixes appends, cursor moves, deletions, retention, seeding, rewinding
 // and power cuts. A follower that has caught up and is promoted must have the leader's queues.
-func TestPromotedFollowerEqualsLeader(t *testing.T) { followerModel(t, 0, 1) }
+func TestPromotedFollowerEqualsLeader(t *testing.T) {
+	fixture.Slow(t)
+	followerModel(t, 0, 1)
+}
 
 func followerModel(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {

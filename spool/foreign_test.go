@@ -446,6 +446,7 @@ func TestClosedSpoolChangesNothing(t *testing.T) {
 // A checkpoint with values that no store can have, and right checksums, costs nothing but
 // time.
 func TestImpossibleCheckpoint(t *testing.T) {
+	fixture.Slow(t)
 	for _, packed := range []bool{false, true} {
 		o := testOptions(t, t.TempDir())
 		o.SegmentBytes, o.PackQueues = 16<<10, packed

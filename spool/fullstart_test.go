@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
@@ -46,6 +47,7 @@ func withoutRoom(t *testing.T, dir string) *faultfs.FS {
 // A store opens on a disk without a free byte, whatever recovery has to do, and has all
 // messages once there is room.
 func TestStartOnAFullDisk(t *testing.T) {
+	fixture.Slow(t)
 	const n = 60
 	for _, packed := range []bool{false, true} {
 		for name, damage := range map[string]struct {

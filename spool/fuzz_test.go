@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -15,6 +16,7 @@ import (
 // Whatever a file beside the log holds, the store opens, and what is read is what
 // was stored, in order. Where the file could not have said otherwise, all of it is.
 func FuzzFilesBesideTheLog(f *testing.F) {
+	fixture.Slow(f)
 	const n = 60
 	dir := f.TempDir()
 	o := testOptions(f, dir)

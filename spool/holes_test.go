@@ -17,6 +17,7 @@ import (
 )
 
 func TestCopyWithoutHolesFitsOnItsDisk(t *testing.T) {
+	fixture.Slow(t)
 	for _, broker := range []bool{false, true} {
 		fixture.Bubble(t, func(t *testing.T) {
 			s := newSizedStore(t, 20*mib, 20*mib)
@@ -64,6 +65,7 @@ func (f sparseFile) StorageEnd(from int64) (int64, error) {
 }
 
 func TestPowerCutAroundHolesLosesNothing(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSizedStore(t, largeDisk, largeDisk)
 		disk, err := faultfs.New(s.options.Dir)

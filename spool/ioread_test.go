@@ -121,6 +121,7 @@ func TestMapFailureAtOpenCutsNothing(t *testing.T) {
 // The same behind damage: what cannot be looked at counts as neither there nor
 // not there.
 func TestMapFailureBehindDamageCutsNothing(t *testing.T) {
+	fixture.Slow(t)
 	for at := range 8 {
 		dir := filepath.Join(t.TempDir(), "s")
 		os.Mkdir(dir, 0o755)

@@ -1,11 +1,14 @@
 package spool
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+)
 
 // An append can delete a segment just before the stop, so the last checkpoint counts index files that are obsolete.
-//
-//test:long
 func TestIndexIsKeptWhenItsOldestFilesAreObsoleteAtTheStart(t *testing.T) {
+	fixture.Slow(t)
 	const n = 2000
 	o := testOptions(t, t.TempDir())
 	s := mustOpen(t, o)

@@ -86,6 +86,7 @@ func (s *Spool) awaitAllIndexed() error {
 // An index is there after every kind of stop, and made anew when it is lost in
 // part or whole.
 func TestIndexSurvivesSample(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) { indexSurvives(t, 50) })
 }
 
@@ -126,9 +127,10 @@ func indexSurvives(t *testing.T, messagesPerCase int) {
 }
 
 // What retention deletes is not found any more, and its index files go.
-//
-//test:long
-func TestIndexFollowsRetention(t *testing.T) { fixture.Bubble(t, testIndexFollowsRetention) }
+func TestIndexFollowsRetention(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testIndexFollowsRetention)
+}
 
 func testIndexFollowsRetention(t *testing.T) {
 	o := testOptions(t, t.TempDir())

@@ -68,7 +68,10 @@ func (k *killedStore) checkPowerCut(op faultfs.Op) {
 	}
 }
 
-func TestPowerCutAfterAKillSample(t *testing.T) { powerCutAfterAKill(t, 11) }
+func TestPowerCutAfterAKillSample(t *testing.T) {
+	fixture.Slow(t)
+	powerCutAfterAKill(t, 11)
+}
 
 // powerCutAfterAKill cuts the power before the calls of a recovery, of the next send and of the checkpoint
 // that the recovery has left for later.

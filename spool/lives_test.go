@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -315,9 +316,8 @@ func (l *lives) run(lives int) {
 // TestManyLives takes stores through starts, stops, kills and power cuts, with calls that fail,
 // and changes flush mode, record CRC and layout of the queues between them. After each start
 // every topic has what was acknowledged since it was deleted, in order.
-//
-//test:long
 func TestManyLives(t *testing.T) {
+	fixture.Slow(t)
 	n, err := strconv.Atoi(os.Getenv("SPOOL_LIVES"))
 	if err != nil {
 		n = 8

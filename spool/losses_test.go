@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -18,6 +19,7 @@ import (
 // A lost, short, long, foreign or misplaced log file: the store starts, the rest is
 // read, what is lost is known as a range with its cause, also after a restart.
 func TestLogFileDamage(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct {
 		name   string
 		damage func(t *testing.T, files []string)
@@ -202,6 +204,7 @@ func TestUnreadableQueues(t *testing.T) {
 
 // A bad sector among a queue's units keeps nobody from their messages.
 func TestReadPastUnreadableUnits(t *testing.T) {
+	fixture.Slow(t)
 	for file, packed := range map[string]bool{"units": true, segment.FileName(0): false} {
 		t.Run(file, func(t *testing.T) {
 			o := testOptions(t, t.TempDir())

@@ -123,6 +123,7 @@ func (s *tamperedStore) wantRestart(cause string) {
 }
 
 func TestIdleSpoolNoticesLostFiles(t *testing.T) {
+	fixture.Slow(t)
 	eachTampering(t, func(tampering) bool { return true }, func(t *testing.T, c tampering) {
 		s := newTamperedStore(t, FlushSync, c.roll)
 		must(t, c.change(s))
@@ -149,6 +150,7 @@ func trickle(t *testing.T, s *Spool, messages int) {
 }
 
 func TestFlushNoticesLostFiles(t *testing.T) {
+	fixture.Slow(t)
 	eachTampering(t, func(c tampering) bool { return c.flush }, func(t *testing.T, c tampering) {
 		for i, mode := range []FlushMode{FlushSync, FlushAsync, FlushSync, FlushAsync} {
 			s := newTamperedStore(t, mode, false)
@@ -192,6 +194,7 @@ func TestFlushOpensNoFileWhileAllAreInPlace(t *testing.T) {
 }
 
 func TestStartReportsFilesLostWhileStopped(t *testing.T) {
+	fixture.Slow(t)
 	eachTampering(t, func(c tampering) bool { return c.loss != "" && !c.roll }, func(t *testing.T, c tampering) {
 		s := newTamperedStore(t, FlushSync, false)
 		must(t, s.stop())

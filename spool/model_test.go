@@ -20,6 +20,7 @@ type model struct {
 // TestModel does random operations on a spool and on a map, and compares them.
 // A crash here is one without loss of written data, as by kill -9.
 func TestModel(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(4) {
 		for _, mode := range []FlushMode{FlushSync, FlushAsync} {
 			t.Run(fmt.Sprintf("%v/seed=%d", mode, seed), func(t *testing.T) {

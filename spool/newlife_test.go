@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -14,6 +15,7 @@ import (
 // Messages of a topic that was deleted and made again are not taken for read, wherever
 // in the deletion the power goes, and however soon it goes again.
 func TestNewLifeIsUnread(t *testing.T) {
+	fixture.Slow(t)
 	o := testOptions(t, t.TempDir())
 	ffs, err := faultfs.New(o.Dir)
 	if err != nil {

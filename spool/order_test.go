@@ -28,6 +28,7 @@ func (e *edge) wait(d time.Duration) {
 }
 
 func TestKeepTimeBeginsWithForwarding(t *testing.T) {
+	fixture.Slow(t)
 	for name, afterDrain := range map[string]func(*edge){
 		"running":        func(*edge) {},
 		"restart":        func(e *edge) { e.restart() },
@@ -60,6 +61,7 @@ func TestKeepTimeBeginsWithForwarding(t *testing.T) {
 }
 
 func TestLackOfSpaceDeletesOnlyTheOldestForwardedMessages(t *testing.T) {
+	fixture.Slow(t)
 	e := newCompressingEdge(t, 8)
 	e.backlog(30)
 	e.pass("events", 0)
@@ -79,6 +81,7 @@ func TestLackOfSpaceDeletesOnlyTheOldestForwardedMessages(t *testing.T) {
 }
 
 func TestDeferredDeletionKeepsEveryMessage(t *testing.T) {
+	fixture.Slow(t)
 	for name, tighten := range map[string]func(*edge){
 		"age":       func(e *edge) { e.o.MaxAge = time.Minute },
 		"topic age": func(e *edge) { e.o.TopicMaxAge = func(string) (time.Duration, bool) { return time.Minute, true } },
@@ -169,6 +172,7 @@ func (f *filledFS) Space(dir string) (free, total int64, err error) {
 }
 
 func TestUnreadMessagesGoByRankAndBlockNoProducer(t *testing.T) {
+	fixture.Slow(t)
 	for _, limit := range []int64{16, 0} {
 		e := newEdge(t, limit, true)
 		if limit == 0 {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
@@ -42,6 +43,7 @@ func wantEach(t *testing.T, s *Spool, topics, messages int) {
 // A store of many queues gives up their files while it is read and written to, and
 // whatever a crash leaves of that opens.
 func TestManyQueuesArePacked(t *testing.T) {
+	fixture.Slow(t)
 	abovePacked(t, 40)
 	o := testOptions(t, t.TempDir())
 	o.PackQueues, o.QueueFileEntries = false, 4
@@ -145,6 +147,7 @@ func TestQueuesWithoutMessagesKeepTheLayout(t *testing.T) {
 // page cache, and gives blocks to other queues that the checkpoint before needs: a power
 // cut must not bring that one back.
 func TestPowerCutAfterKill(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(12) {
 		root := t.TempDir()
 		o := testOptions(t, filepath.Join(root, "live"))

@@ -70,8 +70,10 @@ func (a *acked) options(t testing.TB, dir string) Options {
 	return o
 }
 
-//test:long
-func TestPowerCutSample(t *testing.T) { powerCuts(t, 3) }
+func TestPowerCutSample(t *testing.T) {
+	fixture.Slow(t)
+	powerCuts(t, 3)
+}
 
 // powerCuts cuts the power at points of a run that appends, reads, moves
 // cursors and rolls segments, and demands that everything acknowledged is

@@ -7,11 +7,15 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
-func TestPowerCutWhilePunchingHolesSample(t *testing.T) { powerCutWhilePunchingHoles(t, 5) }
+func TestPowerCutWhilePunchingHolesSample(t *testing.T) {
+	fixture.Slow(t)
+	powerCutWhilePunchingHoles(t, 5)
+}
 
 // powerCutWhilePunchingHoles cuts the power before every stride-th change of a follower that ends filled
 // segments early. It must keep what it had flushed, report no loss, and be able to catch up.

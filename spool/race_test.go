@@ -9,12 +9,15 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // TestConcurrent lets producers, consumers, cursors, searches, retention and
 // deletion of topics loose on one spool. The race detector and the order of
 // what consumers see are the test.
 func TestConcurrent(t *testing.T) {
+	fixture.Slow(t)
 	o := testOptions(t, t.TempDir())
 	o.SegmentBytes, o.MaxBytes, o.QueueFileEntries = 16<<10, 256<<10, 32
 	s := mustOpen(t, o)

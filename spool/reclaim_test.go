@@ -21,6 +21,7 @@ import (
 )
 
 func TestHeldMessagesInEverySegmentRefuseNobody(t *testing.T) {
+	fixture.Slow(t)
 	e := newEdge(t, 8, true)
 	first := func() string {
 		var recs Records
@@ -123,6 +124,7 @@ func (f *smallFS) used(dir string) (n int64) {
 }
 
 func TestHeldMessagesDoNotFillASmallDisk(t *testing.T) {
+	fixture.Slow(t)
 	e := newEdge(t, 0, true)
 	disk := &smallFS{e.ffs, 20 * e.o.SegmentBytes}
 	e.o.FS = disk
@@ -166,6 +168,7 @@ func TestACopyThatKeepsFailingIsTriedSeldom(t *testing.T) {
 }
 
 func TestHeldMessagesOutliveLostMetadata(t *testing.T) {
+	fixture.Slow(t)
 	for _, lost := range []string{"*queue*", "checkpoint", "cursors.*", "format.*", "*queue* checkpoint cursors.*"} {
 		for _, packed := range []bool{true, false} {
 			e := newEdge(t, 5, packed)
@@ -214,6 +217,7 @@ func TestEarlierVersionsAreKeptFromHeldRecords(t *testing.T) {
 }
 
 func TestDamageOfHeldRecordsIsReportedAndPassed(t *testing.T) {
+	fixture.Slow(t)
 	for name, damage := range map[string]func(path string, data []byte) error{
 		"flipped": func(path string, data []byte) error {
 			data[len(data)/2] ^= 1
@@ -255,6 +259,7 @@ func TestUnitOfAHeldRecordIsMended(t *testing.T) {
 }
 
 func TestReadersMissNothingThatIsBeingCopied(t *testing.T) {
+	fixture.Slow(t)
 	e := newEdge(t, 8, true)
 	q, turns := e.s.Queue("events", 0), make(chan struct{})
 	var wg sync.WaitGroup

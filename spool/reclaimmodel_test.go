@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/offline"
@@ -227,7 +228,10 @@ func (e *edge) lifeOfHeldFiles(hook func(faultfs.Op) *faultfs.Fault) {
 	}
 }
 
-func TestPowerCutWhileReclaimingSample(t *testing.T) { powerCutWhileReclaiming(t, 7) }
+func TestPowerCutWhileReclaimingSample(t *testing.T) {
+	fixture.Slow(t)
+	powerCutWhileReclaiming(t, 7)
+}
 
 // powerCutWhileReclaiming cuts the power before every stride-th call.
 func powerCutWhileReclaiming(t *testing.T, stride int) {
@@ -242,7 +246,10 @@ func powerCutWhileReclaiming(t *testing.T, stride int) {
 	}
 }
 
-func TestAnyCallOfReclaimingFailsSample(t *testing.T) { anyCallOfReclaimingFails(t, 7) }
+func TestAnyCallOfReclaimingFailsSample(t *testing.T) {
+	fixture.Slow(t)
+	anyCallOfReclaimingFails(t, 7)
+}
 
 // anyCallOfReclaimingFails fails every stride-th call, each in a run of its own.
 func anyCallOfReclaimingFails(t *testing.T, stride int) {
@@ -265,9 +272,8 @@ func anyCallOfReclaimingFails(t *testing.T, stride int) {
 }
 
 // TestModelOfHeldMessages does random operations. With SPOOL_SWEEP it does many more.
-//
-//test:long
 func TestModelOfHeldMessages(t *testing.T) {
+	fixture.Slow(t)
 	seeds := uint64(2)
 	if os.Getenv("SPOOL_SWEEP") != "" {
 		seeds = 40

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -86,6 +87,7 @@ func globSorted(t *testing.T, parts ...string) []string {
 // F01: what survived in the log becomes readable whatever is missing of the
 // queues.
 func TestQueuesRebuiltFromLog(t *testing.T) {
+	fixture.Slow(t)
 	lose := map[string]func(t *testing.T, dir string){
 		"nothing dispatched": func(*testing.T, string) {},
 		"all queues":         func(t *testing.T, dir string) { os.RemoveAll(filepath.Join(dir, "consumequeue")) },
@@ -162,7 +164,10 @@ func overwrite(t *testing.T, file string, at int, b []byte) {
 }
 
 // F02: the log ends before a last record that is not whole, cut at any byte.
-func TestTornLastRecordSample(t *testing.T) { tornLastRecord(t, 17) }
+func TestTornLastRecordSample(t *testing.T) {
+	fixture.Slow(t)
+	tornLastRecord(t, 17)
+}
 
 // tornLastRecord tears the record at every step-th byte.
 func tornLastRecord(t *testing.T, step int) {

@@ -114,8 +114,8 @@ func damagedCopy(t *testing.T, rng *rand.Rand, source *Spool, offsets []int64, o
 	return s
 }
 
-//test:long
 func TestEveryOrderOfCopyAndRepairEndsWithAllMessages(t *testing.T) {
+	fixture.Slow(t)
 	const n = 400
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -122,6 +122,7 @@ func eachKindOfStore(t *testing.T, test func(t *testing.T, o Options)) {
 }
 
 func TestCommittedOffsetBoundsEveryReader(t *testing.T) {
+	fixture.Slow(t)
 	eachKindOfStore(t, func(t *testing.T, o Options) {
 		s := openRole(t, o, Leader)
 		start(t, s)
@@ -160,6 +161,7 @@ func TestCommitRejectsImpossibleOffsets(t *testing.T) {
 
 // Uncommitted records survive a restart, keep their queue offsets and stay hidden.
 func TestUncommittedRecordsStayHiddenAfterARestart(t *testing.T) {
+	fixture.Slow(t)
 	for _, end := range []string{"shutdown", "crash", "lost queues"} {
 		t.Run(end, func(t *testing.T) {
 			eachKindOfStore(t, func(t *testing.T, o Options) {
@@ -276,6 +278,7 @@ func TestPromotedFollowerContinues(t *testing.T) {
 
 // A flipped bit anywhere in the leader's log costs the follower at most the record that it hit.
 func TestFollowerGetsPastDamage(t *testing.T) {
+	fixture.Slow(t)
 	o := testOptions(t, t.TempDir())
 	o.SegmentBytes = 16 << 10
 	leader := openRole(t, o, Standalone)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -35,7 +36,10 @@ type modelRecord struct {
 
 // TestReplicationModel appends, ships, commits, cuts power and fails over at random. Committed records
 // must survive everything, and no reader may ever see another.
-func TestReplicationModel(t *testing.T) { replicationModel(t, 1) }
+func TestReplicationModel(t *testing.T) {
+	fixture.Slow(t)
+	replicationModel(t, 1)
+}
 
 func replicationModel(t *testing.T, seeds uint64) {
 	for seed := range seeds {

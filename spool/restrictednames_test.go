@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -115,6 +116,7 @@ func TestEveryTopicWorksOnAFileSystemThatRestrictsNames(t *testing.T) {
 }
 
 func TestPackingForRestrictedNamesSurvivesFaults(t *testing.T) {
+	fixture.Slow(t)
 	o := testOptions(t, t.TempDir())
 	o.PackQueues = false
 	old := o

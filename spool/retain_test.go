@@ -333,7 +333,10 @@ func TestCursorsAfterCrash(t *testing.T) {
 }
 
 // F25: many queues do not hold many files open, and come back.
-func TestManyQueuesSample(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { manyQueues(t, 300) }) }
+func TestManyQueuesSample(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, func(t *testing.T) { manyQueues(t, 300) })
+}
 
 func manyQueues(t *testing.T, n int) {
 	o := testOptions(t, t.TempDir())

@@ -121,7 +121,10 @@ func wantSeedable(t *testing.T, o Options, leader *Spool, seed []byte) {
 	must(t, s.stop())
 }
 
-func TestSeedingSurvivesFaultsSample(t *testing.T) { seedingFaults(t, 23) }
+func TestSeedingSurvivesFaultsSample(t *testing.T) {
+	fixture.Slow(t)
+	seedingFaults(t, 23)
+}
 
 // eachFault runs open on copies of a store. It calls check with what a power cut before every stride-th
 // change leaves, and with what a failure of that change leaves. done says that open had succeeded.
@@ -194,6 +197,7 @@ func seedingFaults(t *testing.T, stride int) {
 }
 
 func TestInvalidSeedIsRejected(t *testing.T) {
+	fixture.Slow(t)
 	eachLayout(t, func(t *testing.T, o Options) {
 		leader := leaderWithHistory(t, o)
 		seed := seedOf(t, leader)
@@ -229,6 +233,7 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 func TestSeedFollowsRetention(t *testing.T) {
+	fixture.Slow(t)
 	eachLayout(t, func(t *testing.T, o Options) {
 		leader := leaderWithHistory(t, o)
 		q := leader.Queue("held", 0)
@@ -259,7 +264,10 @@ func TestSeedFollowsRetention(t *testing.T) {
 	})
 }
 
-func TestRewindingSurvivesFaultsSample(t *testing.T) { rewindingFaults(t, 23) }
+func TestRewindingSurvivesFaultsSample(t *testing.T) {
+	fixture.Slow(t)
+	rewindingFaults(t, 23)
+}
 
 // rewindingFaults rewinds a former leader that has deleted two topics, and appended, on its own.
 func rewindingFaults(t *testing.T, stride int) {

@@ -28,8 +28,8 @@ func inBothFlushModes(t *testing.T, name string, test func(*testing.T, spool.Flu
 	}
 }
 
-//test:long
 func TestSmallDiskFillsOnlyWithBacklog(t *testing.T) {
+	fixture.Slow(t)
 	for name, total := range map[string]int64{"small disk": 20 * mib, "large disk that others have filled": largeDisk} {
 		inBothFlushModes(t, name, func(t *testing.T, mode spool.FlushMode) {
 			s := newSizedStore(t, total, 20*mib)
@@ -58,9 +58,8 @@ func TestSmallDiskFillsOnlyWithBacklog(t *testing.T) {
 
 // The first release leaves this state on a small disk: forwarded messages in the active
 // segment, and blocks filled ahead in it and in the next one.
-//
-//test:long
 func TestActiveAndPreparedSegmentsYieldTheirSpace(t *testing.T) {
+	fixture.Slow(t)
 	for _, backlog := range []int64{0, 2} {
 		inBothFlushModes(t, fmt.Sprint("backlog ", backlog), func(t *testing.T, mode spool.FlushMode) {
 			s := newSizedStore(t, largeDisk, largeDisk)
@@ -84,6 +83,7 @@ func TestActiveAndPreparedSegmentsYieldTheirSpace(t *testing.T) {
 }
 
 func TestLoweredLimitKeepsTheBacklog(t *testing.T) {
+	fixture.Slow(t)
 	inBothFlushModes(t, "sidecar", func(t *testing.T, mode spool.FlushMode) {
 		s := newSizedStore(t, largeDisk, largeDisk)
 		s.options.Flush = mode
@@ -114,6 +114,7 @@ func TestLoweredLimitKeepsTheBacklog(t *testing.T) {
 }
 
 func TestLoweredLimitKeepsABrokersNewestMessages(t *testing.T) {
+	fixture.Slow(t)
 	inBothFlushModes(t, "broker", func(t *testing.T, mode spool.FlushMode) {
 		s := newSizedStore(t, largeDisk, largeDisk).asBroker()
 		s.options.Flush = mode
@@ -136,8 +137,8 @@ func TestLoweredLimitKeepsABrokersNewestMessages(t *testing.T) {
 	})
 }
 
-//test:long
 func TestBrokerOnASmallDiskDeletesOnlyOldMessages(t *testing.T) {
+	fixture.Slow(t)
 	inBothFlushModes(t, "20 MiB", func(t *testing.T, mode spool.FlushMode) {
 		s := newSizedStore(t, 20*mib, 20*mib).asBroker()
 		s.options.Flush = mode
@@ -156,6 +157,7 @@ func TestBrokerOnASmallDiskDeletesOnlyOldMessages(t *testing.T) {
 }
 
 func TestBrokerKeepsOneSegmentOfMessagesUntilTheyExpire(t *testing.T) {
+	fixture.Slow(t)
 	for name, before := range map[string]int64{"short segments": 20 * mib, "one long segment": largeDisk} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {
@@ -176,8 +178,8 @@ func TestBrokerKeepsOneSegmentOfMessagesUntilTheyExpire(t *testing.T) {
 	}
 }
 
-//test:long
 func TestIndexAndQueuesOfDeletedMessagesYieldTheirSpace(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSizedStore(t, 24*mib, 24*mib).asBroker()
 		s.options.Flush, s.options.Index, s.options.SegmentBytes = spool.FlushAsync, index.RocketMQ, 4*mib
@@ -229,6 +231,7 @@ func TestSegmentsAreFilledWithoutSparseFiles(t *testing.T) {
 // Cuts the power before every file system call while a store ends its active segment, drops the
 // prepared one, copies the backlog, deletes the segment, and goes on in short ones.
 func TestPowerCutWhileSegmentsEndEarly(t *testing.T) {
+	fixture.Slow(t)
 	inBothFlushModes(t, "cut", func(t *testing.T, mode spool.FlushMode) {
 		s := newSizedStore(t, largeDisk, largeDisk)
 		disk, err := faultfs.New(s.options.Dir)

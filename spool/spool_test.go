@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
@@ -158,6 +159,7 @@ func bodies(t testing.TB, s *Spool, q *Queue) []string {
 }
 
 func TestAppendReadReopen(t *testing.T) {
+	fixture.Slow(t)
 	o := testOptions(t, t.TempDir())
 	o.FS = segment.OS() // with real syncs and direct writes
 	var want []string

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -178,7 +179,10 @@ func eachCall(stride int, f func(at int) bool) {
 
 // Whatever single call to the file system fails: what was acknowledged is
 // readable then, and after a power cut later.
-func TestAnyCallFailsSample(t *testing.T) { anyCallFails(t, 79) }
+func TestAnyCallFailsSample(t *testing.T) {
+	fixture.Slow(t)
+	anyCallFails(t, 79)
+}
 
 func anyCallFails(t *testing.T, stride int) {
 	eachCall(stride, func(at int) bool {
@@ -212,7 +216,10 @@ func anyCallFails(t *testing.T, stride int) {
 
 // Before whatever call the power is cut: what was acknowledged is there, and
 // what was deleted is not.
-func TestPowerCutBeforeAnyCallSample(t *testing.T) { powerCutBeforeAnyCall(t, 79) }
+func TestPowerCutBeforeAnyCallSample(t *testing.T) {
+	fixture.Slow(t)
+	powerCutBeforeAnyCall(t, 79)
+}
 
 func powerCutBeforeAnyCall(t *testing.T, stride int) {
 	eachCall(stride, func(at int) bool {

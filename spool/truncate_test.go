@@ -75,6 +75,7 @@ func (c truncation) check(t *testing.T, o Options, kept int, mustBeCut bool) {
 }
 
 func TestTruncationCutsQueuesCursorsAndIndex(t *testing.T) {
+	fixture.Slow(t)
 	eachKindOfStore(t, func(t *testing.T, o Options) {
 		c := newTruncation(t, o)
 		firstOfSegment := slices.Index(c.offsets, 2*o.SegmentBytes)
@@ -145,8 +146,10 @@ func TestTruncationIsNotRepeated(t *testing.T) {
 	}
 }
 
-//test:long
-func TestTruncationSurvivesFaultsSample(t *testing.T) { truncationFaults(t, 17) }
+func TestTruncationSurvivesFaultsSample(t *testing.T) {
+	fixture.Slow(t)
+	truncationFaults(t, 17)
+}
 
 // truncationFaults cuts the power before every stride-th call of a truncation, and makes that call fail in another run.
 func truncationFaults(t *testing.T, stride int) {

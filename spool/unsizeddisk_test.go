@@ -52,6 +52,7 @@ func newUnsizedStore(t *testing.T) *sizedStore {
 
 // The disk is smaller than one segment, so the store must end that early to free anything.
 func TestSidecarOnAFullDiskWithoutASizeKeepsMessagesAndRecovers(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newUnsizedStore(t)
 		s.restart()
@@ -98,6 +99,7 @@ func TestFillingLeavesSpaceForTheBallastOnADiskWithoutASize(t *testing.T) {
 }
 
 func TestWriteThatFailsJustBeforeADeletionDoesNotShrinkADiskWithoutASize(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newUnsizedStore(t)
 		s.options.FS = retiringDisk{s.options.FS, func() { _ = s.UseBallast(func() error { return syscall.ENOSPC }) }}
@@ -128,6 +130,7 @@ func (d retiringDisk) Rename(from, to string) error {
 }
 
 func TestBrokerOnAFullDiskWithoutASizeDeletesTheOldestMessages(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newUnsizedStore(t).asBroker()
 		s.options.SegmentBytes = mib

@@ -90,6 +90,7 @@ func TestNoLogLevelHidesAnEntry(t *testing.T) {
 }
 
 func TestAuditLogDropsItsOldestEntries(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const count = 5000
 		dir := t.TempDir()

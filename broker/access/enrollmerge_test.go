@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // randomize gives each saved field one of a few values, so that ties are common and later fields are covered.
@@ -42,6 +43,7 @@ func randomRow(random *rand.Rand) *edgeRow {
 }
 
 func TestMergeLaws(t *testing.T) {
+	fixture.Slow(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		a, b, c := randomRow(random), randomRow(random), randomRow(random)

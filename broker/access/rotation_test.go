@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -55,6 +56,7 @@ func TestTwoPasswordsDuringARotation(t *testing.T) {
 
 // Each step is a host, and how it gets the new password: f by file, r by file and a restart, c by command.
 func TestServersReachEachOtherWhileTheAdminPasswordChanges(t *testing.T) {
+	fixture.Slow(t)
 	changed := Settings{Authentication: true, Authorization: true, Supers: []Login{{root.Name, "new"}}}
 	for _, steps := range []string{"0f 1f", "0r 1r", "0c 0f 1f", "0c 1f 0r", "0c 1c 0r 1f", "0f 1c 1f", "0f 0r 1c 1r"} {
 		t.Run(steps, func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 // TestPowerCutBeforeTheFlushOfWhatCame: where nobody waits for flushes, a message that was on
 // disk for long comes once when the power goes just after it was delivered, or stored anew.
 func TestPowerCutBeforeTheFlushOfWhatCame(t *testing.T) {
+	fixture.Slow(t)
 	async := func(_ *Options, so *spool.Options) {
 		so.Flush, so.FlushInterval, so.SegmentBytes = spool.FlushAsync, time.Minute, 64<<10
 	}

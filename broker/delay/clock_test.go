@@ -46,6 +46,7 @@ func at(ms int64, body string) message.Message {
 // TestTimesFarOff (fault F41): a message comes when its time is there and not a millisecond
 // earlier, however far off that was and whatever file of the timer log it was in, once.
 func TestTimesFarOff(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		s := start(t, t.TempDir(), c.wall)
@@ -133,6 +134,7 @@ func TestClockIsSet(t *testing.T) {
 // TestMoreThanMemoryHas: messages of which few are in memory at a time come in the order of
 // their times, each once, while others keep coming.
 func TestMoreThanMemoryHas(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		s := start(t, t.TempDir(), c.wall, func(_ *Options, so *spool.Options) {

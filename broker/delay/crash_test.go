@@ -90,6 +90,7 @@ func traffic(t *testing.T, s *store, c *clock, rng *rand.Rand, kept func(func(*p
 // TestPowerCut (fault F41): whenever the power goes, every message that was accepted comes,
 // none early, none that was taken back, and none twice.
 func TestPowerCut(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		dir, rng := t.TempDir(), rand.New(rand.NewPCG(7, 5))
 		disk, err := faultfs.New(dir)

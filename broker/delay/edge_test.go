@@ -69,6 +69,7 @@ func storeOfFirstRelease(t *testing.T, dir string, c *clock, changes ...change) 
 }
 
 func TestOldRecordsCountFromTheirStoreTime(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		dir, c := t.TempDir(), newClock()
 		storeOfFirstRelease(t, dir, c)
@@ -87,6 +88,7 @@ func TestOldRecordsCountFromTheirStoreTime(t *testing.T) {
 }
 
 func TestPowerCutDuringTheMigration(t *testing.T) {
+	fixture.Slow(t)
 	defer func(step int64) { migrationStep = step }(migrationStep)
 	migrationStep = 400
 	fixture.Bubble(t, func(t *testing.T) {

@@ -75,9 +75,8 @@ func (s *store) mustRecall(due int64, body string, want Outcome) {
 func smallSegments(_ *Options, so *spool.Options) { so.SegmentBytes = 64 << 10 }
 
 // TestEachMessageComesOnce sets the clock in both directions, and restarts with other levels and with lost or old files.
-//
-//test:long
 func TestEachMessageComesOnce(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {

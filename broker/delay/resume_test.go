@@ -20,6 +20,7 @@ import (
 
 // TestLevelOffsetOutsideOfItsQueue (fault F38): whatever the file says, messages come once.
 func TestLevelOffsetOutsideOfItsQueue(t *testing.T) {
+	fixture.Slow(t)
 	for _, offsets := range []string{"{3:1002}", "{3:-5}", "{3:0}", "{}", "{3:1,99:7}"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			c, dir := newClock(), t.TempDir()
@@ -118,6 +119,7 @@ func TestDeliveryThatFails(t *testing.T) {
 // TestTimerLogIsAnIndex: whatever is lost or damaged of it, also while it is in use, it is
 // made anew from the queue, and every message comes once.
 func TestTimerLogIsAnIndex(t *testing.T) {
+	fixture.Slow(t)
 	each := func(f func(path string) error) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {
 			files, err := filepath.Glob(filepath.Join(dir, "timer", "*"))

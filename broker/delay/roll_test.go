@@ -47,6 +47,7 @@ func flood(t *testing.T, s *store, bytes int64) (refused int) {
 // TestRetentionKeepsWhatWaits: a message waits for years in a log that keeps 256 KiB, as
 // does a recall, and each comes once. Producers are not refused for it.
 func TestRetentionKeepsWhatWaits(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := newClock()
 		limited := func(_ *Options, so *spool.Options) { so.SegmentBytes, so.MaxBytes = 64<<10, 256<<10 }
@@ -135,9 +136,8 @@ func TestFullDiskIsEmptied(t *testing.T) {
 
 // TestStoreFullOfWhatWaits: a log that has nothing but messages that wait refuses others, and
 // does not write all of them anew again and again. They come, and then there is room.
-//
-//test:long
 func TestStoreFullOfWhatWaits(t *testing.T) {
+	fixture.Slow(t)
 	for _, kind := range []string{"timer", "level"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			c := newClock()

@@ -16,8 +16,8 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-//test:long
 func TestStepChangesNoDelay(t *testing.T) {
+	fixture.Slow(t)
 	for _, step := range []time.Duration{20 * time.Second, -20 * time.Second, 8 * time.Hour, -8 * time.Hour} {
 		for _, when := range []string{"running", "stopped", "crash"} {
 			for _, edge := range []bool{false, true} {

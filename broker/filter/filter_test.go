@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -71,6 +72,7 @@ func TestFor(t *testing.T) {
 // TestExpressionsInUseAreBounded: the memory of all expressions is, however many clients
 // wait with one of their own, and comes back when they have gone.
 func TestExpressionsInUseAreBounded(t *testing.T) {
+	fixture.Slow(t)
 	f := New(true)
 	list := strings.Repeat("a = b OR ", 1000)
 	var used []spool.Filter
@@ -99,9 +101,8 @@ func TestExpressionsInUseAreBounded(t *testing.T) {
 
 // TestExpressionsThatNobodyUsesMakeRoom: a client that asks for one large expression after
 // the other does not keep later ones out.
-//
-//test:long
 func TestExpressionsThatNobodyUsesMakeRoom(t *testing.T) {
+	fixture.Slow(t)
 	f := New(true)
 	var list []byte
 	for n := range maxText / 10 {

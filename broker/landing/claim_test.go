@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -77,6 +78,7 @@ func wantSequence(t *testing.T, what string, got []int32, n int) {
 }
 
 func TestARetryAfterAPowerCutAnywhereStoresOnlyWhatIsMissing(t *testing.T) {
+	fixture.Slow(t)
 	for _, flush := range []spool.FlushMode{spool.FlushSync, spool.FlushAsync} {
 		from, torn := int64(0), 0
 		s, stopCuts := openWithPowerCuts(t, flush, func(after store, _ faultfs.Op) {

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -109,6 +110,7 @@ func openWithPowerCuts(t *testing.T, flush spool.FlushMode, check func(after sto
 }
 
 func TestCursorAndMessagesAgreeAfterAPowerCutAnywhere(t *testing.T) {
+	fixture.Slow(t)
 	for _, flush := range []spool.FlushMode{spool.FlushSync, spool.FlushAsync} {
 		durable, torn := int64(0), 0
 		s, stopCuts := openWithPowerCuts(t, flush, func(after store, op faultfs.Op) {

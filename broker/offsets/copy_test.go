@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -46,6 +47,7 @@ func commitToSlave(t *testing.T, fsys segment.FS, dir string) {
 }
 
 func TestPowerCutDuringAPromotionKeepsTheSlavesCommits(t *testing.T) {
+	fixture.Slow(t)
 	promote := func(table *offsets.Table, fsys segment.FS, dir string) error {
 		return table.MergeFile(fsys, filepath.Join(dir, "slave.json"), storeOf(1000))
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -58,6 +59,7 @@ func TestReset(t *testing.T) {
 // TestResetsAreSaved: what waits does so after a restart, and what was taken does not,
 // whether the table is written whole or its changes are lines in a journal.
 func TestResetsAreSaved(t *testing.T) {
+	fixture.Slow(t)
 	for _, rows := range []int{0, 12_000} {
 		t.Run(fmt.Sprint(rows), func(t *testing.T) {
 			table, path := fresh(t)

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sluicemq/sluice/broker/offsets"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -96,6 +97,7 @@ func TestFirstComesBeforeTheFile(t *testing.T) {
 // TestNothingOvertakesWhatComesFirst: an offset that moves while the table is saved is not
 // in the file before what comes first was asked again.
 func TestNothingOvertakesWhatComesFirst(t *testing.T) {
+	fixture.Slow(t)
 	for _, rows := range []int{1, 3_000} { // written whole, and as changes
 		path := filepath.Join(t.TempDir(), "consumerOffset.json")
 		var table *offsets.Table
@@ -366,6 +368,7 @@ func TestRunSavesWhatChangedAndAtTheEnd(t *testing.T) {
 // TestLargeTable: of a table that is not written whole at every save, a start finds
 // what was saved last, whatever could not be saved before.
 func TestLargeTable(t *testing.T) {
+	fixture.Slow(t)
 	disk := &countingFS{FS: segment.OS()}
 	path := filepath.Join(t.TempDir(), "consumerOffset.json")
 	table := open(t, disk, path)

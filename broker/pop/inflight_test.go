@@ -58,6 +58,7 @@ func popped(t *inflight, p place, start int64, popTime int64, n int, invisible t
 
 // TestNothingStaysOfWhatEnds (fault F74): hundreds of thousands of deliveries leave a table as it was.
 func TestNothingStaysOfWhatEnds(t *testing.T) {
+	fixture.Slow(t)
 	table := newInflight(1000, new(wake.Activity))
 	k := keeper{inflight: table, now: time.Now}
 	if err := k.open(segment.OS(), filepath.Join(t.TempDir(), "f"), slog.New(slog.DiscardHandler), nil); err != nil {

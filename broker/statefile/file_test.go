@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 const path = "config/table.json"
@@ -97,6 +98,7 @@ func TestSaveSurvivesPowerCutAtEveryCall(t *testing.T) {
 
 // A process that starts after a power cut saves again, and the power fails again.
 func TestSaveSurvivesSecondPowerCut(t *testing.T) {
+	fixture.Slow(t)
 	for first := 1; ; first++ {
 		disk := savedDir(t)
 		file, _ := loaded(t, disk)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -73,6 +74,7 @@ func (l *ledger) step(n int) (before, after map[string]map[int32]int64, err erro
 // A power cut before any call, however it treats what was not synced, leaves the
 // state before or after the change under way; and the next process goes on.
 func TestChangesSurvivePowerCutAtEveryCall(t *testing.T) {
+	fixture.Slow(t)
 	for at := 1; ; at++ {
 		disk := newFakeFS()
 		l := openLedger(t, disk, path)
@@ -108,6 +110,7 @@ func TestChangesSurvivePowerCutAtEveryCall(t *testing.T) {
 
 // The same with real files of which any sectors may have been written.
 func TestChangesSurvivePowerCutOfSectors(t *testing.T) {
+	fixture.Slow(t)
 	root := t.TempDir()
 	live := filepath.Join(root, "live")
 	if err := os.Mkdir(live, 0o755); err != nil {
@@ -145,6 +148,7 @@ func TestChangesSurvivePowerCutOfSectors(t *testing.T) {
 
 // A call that fails undoes its change at most; those around it are all there.
 func TestChangesGoOnAfterAFault(t *testing.T) {
+	fixture.Slow(t)
 	for at := 1; ; at++ {
 		disk := newFakeFS()
 		l := openLedger(t, disk, path)
@@ -300,6 +304,7 @@ func TestSmallTableHasNoJournal(t *testing.T) {
 
 // What a change writes does not grow with the table.
 func TestBytesWrittenPerChange(t *testing.T) {
+	fixture.Slow(t)
 	cost := func(rows int) int {
 		disk := newFakeFS()
 		l := openLedger(t, disk, path)

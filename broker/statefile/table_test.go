@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -173,6 +174,7 @@ func TestRefusedEditChangesNothing(t *testing.T) {
 // Views are compared with maps that went through the same changes. One that was
 // taken earlier stays as it was.
 func TestViewsAreMapsOfTheirTime(t *testing.T) {
+	fixture.Slow(t)
 	table, rng := newTable(newFakeFS()), rand.New(rand.NewPCG(1, 2))
 	model := map[string]*number{}
 	var views []*numbersView

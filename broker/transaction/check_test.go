@@ -124,7 +124,10 @@ func testLateDecisionOnAMessageGivenUp(t *testing.T) {
 
 // TestChecksCountOnlyWhenSent (fault F69): without a producer nothing is counted or written,
 // however many transactions are open, and the first one who comes is asked about all.
-func TestChecksCountOnlyWhenSent(t *testing.T) { fixture.Bubble(t, testChecksCountOnlyWhenSent) }
+func TestChecksCountOnlyWhenSent(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testChecksCountOnlyWhenSent)
+}
 
 func testChecksCountOnlyWhenSent(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -226,6 +229,7 @@ func testNumberOfChecksSurvivesARestart(t *testing.T) {
 // TestOpenMessagesOutliveRetention: they are stored anew before the log's beginning goes, and
 // a producer who knows the old place still decides.
 func TestOpenMessagesOutliveRetention(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, testOpenMessagesOutliveRetention)
 }
 

@@ -15,7 +15,10 @@ import (
 
 // TestClockThatWasWrong (fault F44): a transaction that began while the clock was far ahead is
 // asked about as soon as any other, once a broker has started with the right time.
-func TestClockThatWasWrong(t *testing.T) { fixture.Bubble(t, testClockThatWasWrong) }
+func TestClockThatWasWrong(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testClockThatWasWrong)
+}
 
 func testClockThatWasWrong(t *testing.T) {
 	const ahead = 25 * 365 * 24 * time.Hour
@@ -58,6 +61,7 @@ func (b *bench) wantChecks(seconds int, want int64) {
 }
 
 func TestStepChangesNoWait(t *testing.T) {
+	fixture.Slow(t)
 	for _, step := range []time.Duration{20 * time.Second, -20 * time.Second, 8 * time.Hour, -8 * time.Hour} {
 		for _, when := range []string{"before", "during", "crash", "reboot"} {
 			t.Run(fmt.Sprint(step, when), func(t *testing.T) {
@@ -108,6 +112,7 @@ func TestTimeOffCountsBetweenConfirmedClocks(t *testing.T) {
 }
 
 func TestLongestOpenTimeIgnoresTheProducersClock(t *testing.T) {
+	fixture.Slow(t)
 	for _, ahead := range []time.Duration{-1000 * time.Hour, 1000 * time.Hour} {
 		fixture.Bubble(t, func(t *testing.T) {
 			var host hostclock.Host

@@ -56,7 +56,10 @@ func testEndsAsApachesBrokerWritesThem(t *testing.T) {
 
 // TestFirstDecisionCounts, before and after a restart of either kind: the same again is
 // fine, the other is refused with a code that says so.
-func TestFirstDecisionCounts(t *testing.T) { fixture.Bubble(t, testFirstDecisionCounts) }
+func TestFirstDecisionCounts(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testFirstDecisionCounts)
+}
 
 func testFirstDecisionCounts(t *testing.T) {
 	b := start(t, t.TempDir(), nil)

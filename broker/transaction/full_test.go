@@ -15,7 +15,10 @@ import (
 
 // TestStoreFullOfHalfMessages: a log that has nothing but open half messages refuses others,
 // and takes messages again once those were decided.
-func TestStoreFullOfHalfMessages(t *testing.T) { fixture.Bubble(t, testStoreFullOfHalfMessages) }
+func TestStoreFullOfHalfMessages(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testStoreFullOfHalfMessages)
+}
 
 func testStoreFullOfHalfMessages(t *testing.T) {
 	b := start(t, t.TempDir(), func(so *spool.Options, _ *Options) { so.SegmentBytes, so.MaxBytes = 4<<20, 16<<20 })

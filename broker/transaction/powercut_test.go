@@ -39,6 +39,7 @@ func (s *story) tell(h half, tried, answered state) {
 // that nothing is delivered twice or after a rollback, and that all else can be decided. Where
 // answers do not wait for the disk they may be taken back, but nothing comes twice.
 func TestPowerCut(t *testing.T) {
+	fixture.Slow(t)
 	t.Run("sync", func(t *testing.T) { powerCuts(t, spool.FlushSync) })
 	t.Run("async", func(t *testing.T) { powerCuts(t, spool.FlushAsync) })
 }

@@ -63,6 +63,7 @@ func (b *bench) anew(h half, properties ...string) half {
 // TestApachesStoreIsTakenOver, with transactions open: with and without a table of ours from
 // before, by way of the log and of the topics.
 func TestApachesStoreIsTakenOver(t *testing.T) {
+	fixture.Slow(t)
 	for _, had := range []bool{false, true} {
 		for _, long := range []bool{false, true} {
 			t.Run(fmt.Sprintf("table=%v long=%v", had, long), func(t *testing.T) {
@@ -118,6 +119,7 @@ func testApachesStoreIsTakenOver(t *testing.T, had, long bool) {
 // TestKilledApachesStoreIsTakenOver: it was asking about a message, had stored it anew, and
 // not yet noted that it passed the first one.
 func TestKilledApachesStoreIsTakenOver(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, testKilledApachesStoreIsTakenOver)
 }
 
@@ -165,6 +167,7 @@ func testKilledApachesStoreIsTakenOver(t *testing.T) {
 // Apache's broker asks about a message until it has noted its end, and makes a copy of the last
 // copy each time. None of them opens the transaction again.
 func TestCopiesOfAnEndedTransactionStayEnded(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, testCopiesOfAnEndedTransactionStayEnded)
 }
 
@@ -191,6 +194,7 @@ func testCopiesOfAnEndedTransactionStayEnded(t *testing.T) {
 // TestStoreIsLeftForApachesBroker: its rule, that a half message is open from where the group
 // is on unless an op record from there on names it, finds what is open.
 func TestStoreIsLeftForApachesBroker(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, testStoreIsLeftForApachesBroker)
 }
 
@@ -243,7 +247,10 @@ func (b *bench) old(key string, flag message.SysFlag, of int64) half {
 
 // TestTransactionsOfRocketMQ3: half messages that are in no queue are found, once, and can be
 // decided and checked like others.
-func TestTransactionsOfRocketMQ3(t *testing.T) { fixture.Bubble(t, testTransactionsOfRocketMQ3) }
+func TestTransactionsOfRocketMQ3(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testTransactionsOfRocketMQ3)
+}
 
 func testTransactionsOfRocketMQ3(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -297,6 +304,7 @@ func testTransactionsOfRocketMQ3(t *testing.T) {
 
 // TestDamagedFilesAreMadeAnew: whatever the files say, what is open comes from the log.
 func TestDamagedFilesAreMadeAnew(t *testing.T) {
+	fixture.Slow(t)
 	damage := map[string]func([]byte) []byte{
 		"flipped": func(text []byte) []byte { text[len(text)/2] ^= 0x10; return text },
 		"cut":     func(text []byte) []byte { return text[:len(text)*2/3] },
@@ -345,7 +353,10 @@ func testDamagedFilesAreMadeAnew(t *testing.T, files []string, change func([]byt
 
 // TestStartReadsWhatIsNew: a start with a table reads the log from its last mark on, and a log
 // without transactions is marked, too.
-func TestStartReadsWhatIsNew(t *testing.T) { fixture.Bubble(t, testStartReadsWhatIsNew) }
+func TestStartReadsWhatIsNew(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testStartReadsWhatIsNew)
+}
 
 func testStartReadsWhatIsNew(t *testing.T) {
 	b := start(t, t.TempDir(), func(so *spool.Options, _ *Options) { so.SegmentBytes, so.Flush = 16<<20, spool.FlushAsync })
@@ -392,7 +403,10 @@ func TestManyDecisions(t *testing.T) {
 }
 
 // TestTornMoveIsOneTransaction: a power cut took the op record that ends the old place.
-func TestTornMoveIsOneTransaction(t *testing.T) { fixture.Bubble(t, testTornMoveIsOneTransaction) }
+func TestTornMoveIsOneTransaction(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testTornMoveIsOneTransaction)
+}
 
 func testTornMoveIsOneTransaction(t *testing.T) {
 	b := start(t, t.TempDir(), nil)
@@ -426,6 +440,7 @@ func testTornMoveIsOneTransaction(t *testing.T) {
 // TestMovesAndGivingUpAreFoundAgain without the table: the op records tell them from
 // decisions.
 func TestMovesAndGivingUpAreFoundAgain(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, testMovesAndGivingUpAreFoundAgain)
 }
 

@@ -27,6 +27,7 @@ func (f *shortFS) Open(name string) (segment.File, error) {
 }
 
 func TestHalfMessageStaysOpenWhileDescriptorsAreShort(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		b := start(t, t.TempDir(), nil)
 		const n = 170 // so that a start does not read the third file

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/embedded"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func check(err error) {
@@ -57,6 +58,7 @@ func TestStartNamesAnInvalidKey(t *testing.T) {
 }
 
 func TestCloseReleasesTheDataDirectory(t *testing.T) {
+	fixture.Slow(t)
 	core, stopCore := startCore()
 	defer stopCore()
 	o := embedded.Options{Set: []string{

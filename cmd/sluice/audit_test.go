@@ -15,6 +15,7 @@ import (
 )
 
 func TestAuditListsEachChangeOnce(t *testing.T) {
+	fixture.Slow(t)
 	core, overlay := filepath.Join(t.TempDir(), "core.yaml"), filepath.Join(t.TempDir(), "overlay.yaml")
 	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
 	call(t, nil, "edge", "token", "-c", core).want(t, exitOK, "sluice audit")

@@ -5,9 +5,11 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestClusterForgetRetiresOnlyAStoppedBroker(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	t.Run("while it runs", func(t *testing.T) {
 		addr := nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.namesrv=["+c.namesrv+"]", "broker.name=broker-b").Addr(node.Broker)

@@ -5,10 +5,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // TestPoisonFromRefusalToReplay follows docs/guarantees.md with a broker that takes small messages only.
 func TestPoisonFromRefusalToReplay(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir, large := t.TempDir(), strings.Repeat("x", 5000)
 	sets := []string{"--set", "sidecar.streams=[{name: orders, topics: [orders], poison: block-key}]"}

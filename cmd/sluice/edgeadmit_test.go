@@ -5,10 +5,12 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
 func TestRefusedJoinWorksOnceItIsAdmitted(t *testing.T) {
+	fixture.Slow(t)
 	core, first, second := filepath.Join(t.TempDir(), "core.yaml"), filepath.Join(t.TempDir(), "a.yaml"), filepath.Join(t.TempDir(), "b.yaml")
 	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
 	startInitializedCore(t, core)

@@ -29,6 +29,7 @@ func TestAnEdgesResponseHasOnlyPrintableText(t *testing.T) {
 }
 
 func TestCommandsForAnEdgeAtTheCore(t *testing.T) {
+	fixture.Slow(t)
 	core, edge, overlay := filepath.Join(t.TempDir(), "core.yaml"), filepath.Join(t.TempDir(), "edge.yaml"), filepath.Join(t.TempDir(), "o.yaml")
 	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
 	startInitializedCore(t, core)

@@ -6,11 +6,12 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
-//test:long
 func TestEdgeSendUsesOneQueueAndSucceedsOnlyForWhatHappened(t *testing.T) {
+	fixture.Slow(t)
 	core, files := filepath.Join(t.TempDir(), "core.yaml"), map[string]string{}
 	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
 	startInitializedCore(t, core)

@@ -6,10 +6,12 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
 
 func TestEdgeUpdateChangesOnlyWhatItNames(t *testing.T) {
+	fixture.Slow(t)
 	core := filepath.Join(t.TempDir(), "core.yaml")
 	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
 	startInitializedCore(t, core)
@@ -43,6 +45,7 @@ func TestEdgeUpdateChangesOnlyWhatItNames(t *testing.T) {
 }
 
 func TestReplacedHostKeepsTheRightsOfItsID(t *testing.T) {
+	fixture.Slow(t)
 	core := filepath.Join(t.TempDir(), "core.yaml")
 	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
 	startInitializedCore(t, core)

@@ -112,6 +112,7 @@ var doneCommands = []string{
 }
 
 func TestExitCodeSaysWhetherTheCommandWasDone(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	s := newExitCodeSite(t)
 	for line, text := range undoneCommands {
@@ -144,6 +145,7 @@ func TestExitCodeSaysWhetherTheCommandWasDone(t *testing.T) {
 }
 
 func TestInterruptedConsumeFailsOnlyBeforeItsCount(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	s := newExitCodeSite(t)
 	for flags, code := range map[string]int{"-g a": exitOK, "-g b --count 1": exitOK, "-g c --count 2": exitFailure} {
@@ -155,6 +157,7 @@ func TestInterruptedConsumeFailsOnlyBeforeItsCount(t *testing.T) {
 }
 
 func TestChangesFailForABrokerNameWithoutMaster(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.namesrv=["+c.namesrv+"]", "broker.name=broker-b", "broker.id=1")
 	c.await("cluster list", "broker-b")
@@ -164,6 +167,7 @@ func TestChangesFailForABrokerNameWithoutMaster(t *testing.T) {
 }
 
 func TestEveryPositionFlagTakesEveryForm(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	s, past := newExitCodeSite(t), time.Now().Add(-2*time.Hour)
 	s.run(t.Context(), nil, "send orders keyed --key k").want(t, exitOK)

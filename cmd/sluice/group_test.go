@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/test/harness"
@@ -148,6 +149,7 @@ func (c *groupCluster) receive(from <-chan *client.Message, count int) (received
 }
 
 func TestGroupLagAndResetOnTwoBrokers(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 2)
 	c.expect("cluster list", exitOK, "broker-a 0 master "+c.brokers[0]+" sluice", "broker-b 0 master")
 	c.expect("group create billing --max-retries 3", exitOK, "broker-a: created broker-b: created")
@@ -187,6 +189,7 @@ func TestGroupLagAndResetOnTwoBrokers(t *testing.T) {
 }
 
 func TestGroupResetUsesPhysicalQueuesOfAStaticTopic(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	h := &protocol.CreateTopicRequest{Topic: "orders", ReadQueueNums: 1, WriteQueueNums: 1, Perm: permReadWrite, TopicFilterType: protocol.SingleTag}
 	mapping := `{"topic":"orders","bname":"broker-a","totalQueues":4,"hostedQueues":{3:[{"bname":"broker-a","logicOffset":10000}]}}`
@@ -200,6 +203,7 @@ func TestGroupResetUsesPhysicalQueuesOfAStaticTopic(t *testing.T) {
 }
 
 func TestGroupResetAtBrokerThatAsksTheMembers(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	c.request(0, protocol.UpdateBrokerConfig, nil, []byte("useServerSideResetOffset=false"))
 	c.send(3)
@@ -215,6 +219,7 @@ func TestGroupResetAtBrokerThatAsksTheMembers(t *testing.T) {
 }
 
 func TestGroupTyposCreateNothing(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	c.expect("group create billing", exitOK)
 	state := func() string { return c.sluice("group list --system").out + c.sluice("topic list --system").out }
@@ -240,6 +245,7 @@ func TestGroupTyposCreateNothing(t *testing.T) {
 }
 
 func TestUnreachableBrokerIsNamed(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	down := harness.FreeAddr(t)
 	_, err := c.client.CallOK(t.Context(), c.namesrv, protocol.NewRequest(protocol.RegisterBroker, &protocol.RegisterBrokerRequest{

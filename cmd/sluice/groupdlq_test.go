@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/test/harness"
@@ -68,9 +69,13 @@ func testRedelivery(c *groupCluster) {
 	c.expect("group delete billing --discard-dead-letters", exitOK, "%RETRY%billing,%DLQ%billing yes")
 }
 
-func TestRedeliveryOnTwoBrokers(t *testing.T) { testRedelivery(newGroupCluster(t, 2)) }
+func TestRedeliveryOnTwoBrokers(t *testing.T) {
+	fixture.Slow(t)
+	testRedelivery(newGroupCluster(t, 2))
+}
 
 func TestRedeliveryAtSidecar(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	addr := harness.FreeAddr(t)
 	nodetest.Start(t, nil, t.TempDir(), "roles=sidecar", "sidecar.doors={rocketmq: {listen: '"+addr+"'}, http: {listen: '127.0.0.1:0'}}",
@@ -85,6 +90,7 @@ func TestRedeliveryAtSidecar(t *testing.T) {
 }
 
 func TestRedeliveryFromWriteOnlyTopic(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	c.failMessages(2)
 	c.request(0, protocol.UpdateAndCreateTopic, &protocol.CreateTopicRequest{
@@ -96,6 +102,7 @@ func TestRedeliveryFromWriteOnlyTopic(t *testing.T) {
 }
 
 func TestRedeliveryToPopGroup(t *testing.T) {
+	fixture.Slow(t)
 	for _, retries := range []int{0, 1} {
 		t.Run(fmt.Sprint(retries, " retries"), func(t *testing.T) {
 			c := newGroupCluster(t, 1)
@@ -138,6 +145,7 @@ func TestRedeliveryToPopGroup(t *testing.T) {
 }
 
 func TestRedeliveryWhileQueuesAreLocked(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	c.failMessages(3)
 	c.expect("group update billing --ordered", exitOK) // its consumers pull, and so read retries
@@ -177,6 +185,7 @@ func (c *impatientContext) Err() error {
 
 // TestInterruptedRedelivery interrupts ever longer runs, and undoes their progress records as a kill would.
 func TestInterruptedRedelivery(t *testing.T) {
+	fixture.Slow(t)
 	const count = 40
 	c := newGroupCluster(t, 1)
 	c.failMessages(count)

@@ -6,9 +6,11 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestGroupShowsUnacknowledgedMessagesOfAllBrokers(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 2)
 	c.send(6)
 	p, err := c.client.NewPopConsumer(t.Context(), client.PopOptions{

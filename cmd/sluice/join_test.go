@@ -92,6 +92,7 @@ func startInitializedCore(t *testing.T, core string) {
 }
 
 func TestJoinOverwritesNothingAndCanBeRepeated(t *testing.T) {
+	fixture.Slow(t)
 	core, dir := filepath.Join(t.TempDir(), "core.yaml"), t.TempDir()
 	file := filepath.Join(dir, "edge.yaml")
 	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)

@@ -12,6 +12,7 @@ import (
 // TestUsersComeWithAReload: a running process begins to ask who it is, and takes a new secret
 // key from the file that it was told of.
 func TestUsersComeWithAReload(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	r := startAll(t, dir)

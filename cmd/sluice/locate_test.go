@@ -18,6 +18,7 @@ import (
 )
 
 func TestLocateTheLocalServer(t *testing.T) {
+	fixture.Slow(t)
 	s, down := startSidecar(t), harness.FreeAddr(t)
 	up := listenAndClose(t, nil)
 	wildcard := serveControlIn(t, map[string]func(*http.Request) (any, error){
@@ -95,6 +96,7 @@ func securedCore(t *testing.T, dir string) (file, address string) {
 }
 
 func TestCommandsTakeAddressAndCredentialFromTheConfiguration(t *testing.T) {
+	fixture.Slow(t)
 	dir := t.TempDir()
 	file, address := securedCore(t, dir)
 	text, err := os.ReadFile(file)

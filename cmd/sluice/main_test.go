@@ -107,6 +107,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 }
 
 func TestConfigCheckReportsObstaclesOnThisHost(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	r := startAll(t, dir)

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestEveryCommandPrintsJSONOrIsExempt(t *testing.T) {
@@ -51,6 +53,7 @@ func TestJSONHasEmptyListsInsteadOfNull(t *testing.T) {
 }
 
 func TestOfflineCommandsPrintOnlyJSON(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	store, damaged, dir := realStore(t), realStore(t), t.TempDir()
 	flip(t, damaged, 100)

@@ -17,6 +17,7 @@ func packagedText(t *testing.T) string {
 }
 
 func TestJoinChangesOnlyThePackagesExampleAddress(t *testing.T) {
+	fixture.Slow(t)
 	core, address, dir := filepath.Join(t.TempDir(), "core.yaml"), harness.FreeAddr(t), t.TempDir()
 	call(t, nil, "init", "--address", address, "-c", core).want(t, exitOK)
 	token, file := tokenOf(t, core, "--uses", "2"), filepath.Join(dir, "sluice.yaml")

@@ -121,6 +121,7 @@ func (o *outpost) arrived(n uint64) {
 }
 
 func TestAddressAndCredentialsChangeUnderABacklog(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	o := newOutpost(t)
 	o.configure("core", unreachable(t), "")
@@ -133,6 +134,7 @@ func TestAddressAndCredentialsChangeUnderABacklog(t *testing.T) {
 }
 
 func TestFilesWithTokenAndAuthorityAreReloaded(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	o := newOutpost(t)
 	ca, _ := fixture.Certificate(t)
@@ -148,6 +150,7 @@ func TestFilesWithTokenAndAuthorityAreReloaded(t *testing.T) {
 }
 
 func TestReloadExitsWithTheTruth(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	o := newOutpost(t)
 	o.configure("core", o.toHub("sesame", o.ca), "")
@@ -172,6 +175,7 @@ func TestReloadExitsWithTheTruth(t *testing.T) {
 }
 
 func TestRemovingWhatHoldsMessagesNeedsAnOrder(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	o := newOutpost(t)
 	o.configure("old", unreachable(t), "streams: [{name: demos, topics: [demo]}]")
@@ -188,6 +192,7 @@ func TestRemovingWhatHoldsMessagesNeedsAnOrder(t *testing.T) {
 }
 
 func TestRestartsWithWrongFilesKeepTheBacklog(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	o := newOutpost(t)
 	o.configure("core", unreachable(t), "streams: [{name: demos, topics: [demo]}]")

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -75,6 +76,7 @@ var degradedMaster = replica.Status{
 }
 
 func TestReplicaCommands(t *testing.T) {
+	fixture.Slow(t)
 	resyncs := make(chan struct{}, 2)
 	sluice := serveControl(t, map[string]func(*http.Request) (any, error){
 		"GET " + replica.StatusRoute: respondWith(degradedMaster),

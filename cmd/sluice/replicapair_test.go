@@ -57,6 +57,7 @@ func (n *pairNode) await(line, text string) {
 // TestOfflineImportIntoAPair imports into each store of a stopped pair. The master's messages reach the slave. The
 // slave's own stop it until a resync.
 func TestOfflineImportIntoAPair(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	namesrv := startAll(t, t.TempDir(), "--set", "broker.name=other").namesrv
 	master, slave := newPairNode(t, "brokerRole=SYNC_MASTER"), newPairNode(t, "brokerRole=SLAVE\nbrokerId=1")

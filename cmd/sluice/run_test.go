@@ -91,6 +91,7 @@ func (r *running) awaitRoute(topic string) {
 // TestRunTheMainJob follows the README: post a message to the sidecar, read it from the broker,
 // stop, and look into both stores.
 func TestRunTheMainJob(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	r := startAll(t, dir)
@@ -124,6 +125,7 @@ func TestRunTheMainJob(t *testing.T) {
 }
 
 func TestTopicCommands(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	r := startAll(t, t.TempDir())
 	at := []string{"-n", r.namesrv}
@@ -163,6 +165,7 @@ func TestTopicCommands(t *testing.T) {
 }
 
 func TestSendEveryLineOfStdin(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	r := startAll(t, t.TempDir())
 	var out, err bytes.Buffer
@@ -181,6 +184,7 @@ func TestSendEveryLineOfStdin(t *testing.T) {
 }
 
 func TestReloadWhileRunning(t *testing.T) {
+	fixture.Slow(t)
 	r := startAll(t, t.TempDir())
 	r.configure("debug", "core")
 	r.logs.Wait(t, "changed=[log.level]")

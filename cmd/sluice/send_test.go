@@ -14,6 +14,7 @@ import (
 )
 
 func TestSendStoresPropertiesAsTyped(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	s := startSidecar(t)
 	want := map[string]string{"a": `pipe 12"`, "b": "CN=edge7,O=plant", "c": `{"q":"a=1"}`, "d": `"quoted"`, "e": " x,\ny "}

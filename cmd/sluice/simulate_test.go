@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 )
 
@@ -86,6 +87,7 @@ func TestSimulateKnowsWhatAReadingOfEachInputTakes(t *testing.T) {
 }
 
 func TestSimulateMeasuresARunningSidecar(t *testing.T) {
+	fixture.Slow(t)
 	dir := t.TempDir()
 	r := startAll(t, dir)
 	args := []string{"simulate", "--json", "--offline", "1s", "-c", r.file, "--data", filepath.Join(dir, "data")}

@@ -119,6 +119,7 @@ func (s *rescueSite) damage(pattern, text string) {
 }
 
 func TestRescueDeliversAllKindsInOrderAndOnTime(t *testing.T) {
+	fixture.Slow(t)
 	withDeadHost(t, func(s *rescueSite) {
 		s.export("--from-cursor core", exitOK, ": 4 messages", "1 dead-letter for core", "1 blocked for core", "1 delayed")
 		spare := s.t.TempDir()
@@ -148,6 +149,7 @@ func TestRescueDeliversAllKindsInOrderAndOnTime(t *testing.T) {
 }
 
 func TestRescueCountsWhatItLeavesBehind(t *testing.T) {
+	fixture.Slow(t)
 	withDeadHost(t, func(s *rescueSite) {
 		s.add(message.Message{Topic: "orders", QueueID: 9}, "") // its cursor was not saved before a crash
 		s.export("--from-cursor core", exitOK, ": 5 messages")
@@ -168,6 +170,7 @@ func TestRescueCountsWhatItLeavesBehind(t *testing.T) {
 }
 
 func TestRescueResumesAtEveryMessage(t *testing.T) {
+	fixture.Slow(t)
 	withDeadHost(t, func(s *rescueSite) {
 		s.export("--from-cursor core", exitOK, ": 4 messages")
 		whole, err := os.ReadFile(s.file)
@@ -184,6 +187,7 @@ func TestRescueResumesAtEveryMessage(t *testing.T) {
 }
 
 func TestRescueFailsAfterDamage(t *testing.T) {
+	fixture.Slow(t)
 	withDeadHost(t, func(s *rescueSite) {
 		repair := func() { call(s.t, nil, "spool", "repair", s.store, "--apply", "--yes").want(s.t, exitOK, "recovered") }
 		s.add(message.Message{Topic: "orders"}, "") // the damage is not at the log's end

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -127,6 +128,7 @@ func TestSpoolStatCounts(t *testing.T) {
 }
 
 func TestSpoolDumpFilters(t *testing.T) {
+	fixture.Slow(t)
 	dir := realStore(t)
 	for _, tt := range []struct {
 		args  string
@@ -251,6 +253,7 @@ func TestSpoolExportAndImport(t *testing.T) {
 }
 
 func TestSpoolRepair(t *testing.T) {
+	fixture.Slow(t)
 	dir := realStore(t)
 	s := &storeFiles{t: t, dir: dir}
 	if r := call(t, nil, "spool", "repair", dir); r.code != exitOK || r.out != "nothing to repair\n" {
@@ -296,6 +299,7 @@ func logLines(out string) string {
 
 // TestSpoolKeepsTheOld: no command deletes messages because they are old.
 func TestSpoolKeepsTheOld(t *testing.T) {
+	fixture.Slow(t)
 	file := filepath.Join(t.TempDir(), "x.sluice")
 	if r := call(t, nil, "spool", "export", realStore(t), file); r.code != exitOK {
 		t.Fatal(r.err)

@@ -59,6 +59,7 @@ func onTerminal(t *testing.T, typed string, args ...string) result {
 }
 
 func TestDestructiveCommandsAskOnATerminal(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	var changes atomic.Int32
 	dir := serveControlIn(t, map[string]func(*http.Request) (any, error){
@@ -96,6 +97,7 @@ func TestDestructiveCommandsAskOnATerminal(t *testing.T) {
 }
 
 func TestGroupResetAndDeleteAskOnATerminal(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	c.expect("group create billing", exitOK)
 	c.expect("group reset billing --topic orders --to earliest", exitOK)
@@ -137,6 +139,7 @@ func TestInterruptDeclinesAQuestion(t *testing.T) {
 }
 
 func TestMessagesCannotControlATerminal(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	const text = "é\x1b]0;title\a\u009b2J\u202e\r\x7f"
 	s := startSidecar(t)

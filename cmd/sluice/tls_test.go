@@ -45,6 +45,7 @@ func listenAndClose(t *testing.T, config *tls.Config) string {
 }
 
 func TestTLSFlags(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	cert, key := fixture.Certificate(t)
 	s := startSidecar(t, "sidecar.doors.rocketmq.tls={cert: "+cert+", key: "+key+"}")
@@ -68,6 +69,7 @@ func TestTLSFlags(t *testing.T) {
 }
 
 func TestAUnixSocketNeedsNoTLS(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	cert, key := fixture.Certificate(t)
 	socket := filepath.Join(t.TempDir(), "s")
@@ -89,6 +91,7 @@ func startNamedCore(t *testing.T, tlsKeys string) (file, namesrv, broker string)
 }
 
 func TestRoutesHaveTheHostThatTheCertificateLists(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	for host, template := range map[string]x509.Certificate{
 		"localhost": {DNSNames: []string{"localhost"}}, "127.0.0.1": {IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}},
@@ -106,6 +109,7 @@ func TestRoutesHaveTheHostThatTheCertificateLists(t *testing.T) {
 }
 
 func TestTLSMismatchNamesTheFlag(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	cert, key := fixture.Certificate(t)
 	pair, err := tls.LoadX509KeyPair(cert, key)

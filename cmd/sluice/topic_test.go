@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -51,6 +52,7 @@ func awaitOutput(t *testing.T, run func(line string) result, line, text string) 
 }
 
 func TestTopicChangesKeepWhatIsNotNamed(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	addr := nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.namesrv=[]").Addr(node.Broker)
 	s := &testServer{t: t, flags: []string{"-n", addr, "--broker", addr}}
@@ -101,6 +103,7 @@ func TestTopicChangesKeepWhatIsNotNamed(t *testing.T) {
 }
 
 func TestFewerQueuesDoNotHideUnreadMessages(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	r := startAll(t, t.TempDir())
 	s := &testServer{t: t, flags: []string{"-n", r.namesrv}}
@@ -124,6 +127,7 @@ func TestFewerQueuesDoNotHideUnreadMessages(t *testing.T) {
 }
 
 func TestTopicDeleteAtASidecar(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	s := startSidecar(t)
 	s.line("send t x").want(t, exitOK, "SEND_OK")
@@ -135,6 +139,7 @@ func TestTopicDeleteAtASidecar(t *testing.T) {
 }
 
 func TestCompletion(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	s := startSidecar(t)
 	s.line("send orders x").want(t, exitOK, "SEND_OK")

@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestChangingTheWriteQueuesOfAFIFOTopicWarnsOfItsBacklog(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 2)
 	const behind = "FIFO topic orders has a backlog for these consumer groups: audit, billing. "
 	onB := " --broker " + c.brokers[1]

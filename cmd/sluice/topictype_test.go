@@ -3,9 +3,12 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestTopicTypeIsSetAndShown(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 2)
 	for _, name := range []string{"normal", "Fifo", "DELAY", "transaction", "mixed", "priority"} {
 		c.expect("topic update orders --type "+name, exitOK, "1 queues, rw, "+strings.ToUpper(name))
@@ -28,6 +31,7 @@ func TestTopicTypeIsSetAndShown(t *testing.T) {
 }
 
 func TestTopicTypeAtASidecar(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	s := startSidecar(t)
 	s.line("topic create jobs --type priority --queues 4").want(t, exitOK, "PRIORITY")
@@ -37,6 +41,7 @@ func TestTopicTypeAtASidecar(t *testing.T) {
 }
 
 func TestGroupUpdateKeepsWhatIsNotNamed(t *testing.T) {
+	fixture.Slow(t)
 	c := newGroupCluster(t, 2)
 	for _, tt := range []struct{ line, settings string }{
 		{"create billing --ordered --priority-factor 70", "yes yes 16 1 70"},

@@ -1,8 +1,13 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+)
 
 func TestTopicDeleteNamesTheGroupsWithUnreadMessages(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	s := startSidecar(t)
 	for range 3 {

@@ -4,9 +4,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestUpstreamCommands(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	r := startAll(t, dir, "--set", "sidecar.default_queues=1",

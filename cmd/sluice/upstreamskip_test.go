@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
-//test:long
 func TestSkipCommandOfADrainCanBePasted(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	for wait, status := range map[string]int{
 		"upstream drain web":                     http.StatusBadRequest,

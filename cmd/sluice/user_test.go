@@ -12,6 +12,7 @@ import (
 )
 
 func TestUsersAndRules(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	fixture.WriteFile(t, filepath.Join(dir, "admin"), "admin-secret\n")

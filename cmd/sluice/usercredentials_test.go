@@ -16,6 +16,7 @@ import (
 )
 
 func TestCredentialsWorkAtALoneNameServerAndTwoBrokerGroups(t *testing.T) {
+	fixture.Slow(t)
 	dir, namesrv := t.TempDir(), harness.FreeAddr(t)
 	core, file := filepath.Join(t.TempDir(), "core.yaml"), filepath.Join(dir, "billing.creds")
 	run := func(config, command string) result {

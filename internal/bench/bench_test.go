@@ -77,6 +77,7 @@ func fakeBroker(t *testing.T, handle handler) Target {
 }
 
 func TestPullReadsWhatSendStored(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		target := newTarget()
 		n := nodetest.Start(t, target.Network, t.TempDir(), "sidecar.lanes=[{topics: [other], upstream: core}]")

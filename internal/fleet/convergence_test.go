@@ -193,6 +193,7 @@ func (f *operatedFleet) checkAtRest() {
 }
 
 func TestEachEdgeHasTheChosenFileOrTheListSaysWhyNot(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {

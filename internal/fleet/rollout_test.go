@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func numbered(n int) Version {
@@ -108,6 +110,7 @@ func TestMergeKeepsStopsAndDroppedFiles(t *testing.T) {
 }
 
 func TestOnlyRolloutsInForceFillTheStore(t *testing.T) {
+	fixture.Slow(t)
 	large := func(n int, site string) *Rollout {
 		r := applied(n, site)
 		r.Text = strings.Repeat("x", maxRolloutBytes/5)

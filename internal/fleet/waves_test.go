@@ -253,6 +253,7 @@ func (f *modelFleet) wantEverywhere(v Version) {
 }
 
 func TestWavesHoldAcrossMastersAndFailovers(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(12) {
 		fixture.Bubble(t, func(t *testing.T) {
 			t.Log("seed", seed)

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestCompressionRoundTrip(t *testing.T) {
@@ -57,6 +59,7 @@ func TestUnknownCompression(t *testing.T) {
 }
 
 func TestLargeBodyIsDecompressedIntoItsSize(t *testing.T) {
+	fixture.Slow(t)
 	body := make([]byte, 5<<20)
 	small, _ := Compress(CompressionZlib, body)
 	for _, limit := range []int{4 << 20, len(body) - 1, len(body), 64 << 20} {

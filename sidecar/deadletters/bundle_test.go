@@ -64,6 +64,7 @@ func TestDroppedBundleLeavesGapsOfItsMessagesOnly(t *testing.T) {
 }
 
 func TestPowerCutWhileUnpackingLosesAndRepeatsNothing(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		fsys, r := faulty(t)
 		cuts, images, limits := map[string]world{}, t.TempDir(), Settings{MaxMessages: 4}
@@ -130,6 +131,7 @@ func (r *rig) wantAllAfterReplay(names []string) {
 }
 
 func TestGoodMessageBehindMoreRefusalsThanPlacesIsDelivered(t *testing.T) {
+	fixture.Slow(t)
 	inRig(t, Settings{MaxMessages: 3 * minFolded}, func(t *testing.T, r *rig) {
 		names := numberedOrders(250)
 		r.refused, r.cursor = names[:249], 250
@@ -144,6 +146,7 @@ func TestGoodMessageBehindMoreRefusalsThanPlacesIsDelivered(t *testing.T) {
 }
 
 func TestPowerCutWhileFoldingLosesAndRepeatsNothing(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		fsys, r := faulty(t)
 		names, images, limits := numberedOrders(minFolded+1), t.TempDir(), Settings{MaxMessages: minFolded}

@@ -101,6 +101,7 @@ func TestReplayBeforeTheDueTimeIsDeferredAndFreesTheKey(t *testing.T) {
 }
 
 func TestPowerCutNeitherLosesNorHastensADeferredMessage(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		cuts := map[string]world{}
 		fsys, r := faulty(t)

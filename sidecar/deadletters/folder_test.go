@@ -25,6 +25,7 @@ func faulty(t *testing.T) (*faultfs.FS, *rig) {
 }
 
 func TestPowerCutAtEveryStepLosesAndDoublesNothing(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		type cut struct {
 			dir string

@@ -52,6 +52,7 @@ func TestPositionCostsOneSyncAndLeavesFileSizesAlone(t *testing.T) {
 }
 
 func TestPowerCutKeepsThePositionsOfASmallState(t *testing.T) {
+	fixture.Slow(t)
 	e, disk := openEdge(t, t.TempDir())
 	keepSent(e, 0, 1, 1)
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -79,6 +80,7 @@ func TestPowerCutKeepsThePositionsOfASmallState(t *testing.T) {
 }
 
 func TestPositionIsSavedAfterTheDiskHasFailedDuringAFold(t *testing.T) {
+	fixture.Slow(t)
 	for passed, failed := 0, true; failed; passed++ {
 		e, disk := openEdge(t, t.TempDir())
 		from := disk.Ops() + passed

@@ -142,6 +142,7 @@ func testCompressedRequestsLandPlain(t *testing.T) {
 }
 
 func TestNewMessagesAtOldOffsetsAreNeverTakenForDoubles(t *testing.T) {
+	fixture.Slow(t)
 	for name, again := range map[string]func(s *site) *site{
 		"spool made anew": func(s *site) *site { return newSite(s.t, s.route.Load(), s.t.TempDir()) },
 		"topic made anew": func(s *site) *site { must(s.t, s.spool.DeleteTopic(orders.Topic)); return s },

@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/spool"
@@ -16,6 +17,7 @@ import (
 )
 
 func TestCrashDoesNotHideTheLossOfMessagesBeforeTheCursor(t *testing.T) {
+	fixture.Slow(t)
 	for _, restored := range []bool{true, false} {
 		t.Run(fmt.Sprint("restored ", restored), func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {

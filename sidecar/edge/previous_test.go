@@ -22,6 +22,7 @@ func (c *core) reopen(from string) (dir string) {
 }
 
 func TestALossAtABrokerThatLeftTheRouteIsRepaired(t *testing.T) {
+	fixture.Slow(t)
 	for _, tc := range []struct {
 		name             string
 		moved, restored  bool
@@ -78,6 +79,7 @@ func TestALossAtABrokerThatLeftTheRouteIsRepaired(t *testing.T) {
 }
 
 func TestALossUnderAFormerEdgeIDIsRepaired(t *testing.T) {
+	fixture.Slow(t)
 	for _, sentSince := range []int{0, 1} {
 		fixture.Bubble(t, func(t *testing.T) {
 			c := newCore(t, memnet.New(), "a")
@@ -132,6 +134,7 @@ func TestAFailoverReportsWhatPrecedesAReportedRange(t *testing.T) {
 }
 
 func TestAWipedBrokerOffTheRouteIsALossButAnotherOneAtItsAddressIsNot(t *testing.T) {
+	fixture.Slow(t)
 	for name, lostTo := range map[string]int64{"a": 3, "c": 0} {
 		for _, moved := range []bool{false, true} {
 			fixture.Bubble(t, func(t *testing.T) {

@@ -24,6 +24,7 @@ func (s *site) backUp() (restore func() *site) {
 }
 
 func TestRollbackRepeatsNoBacklog(t *testing.T) {
+	fixture.Slow(t)
 	for _, backlog := range []int{0, 1, 3, 1024, 1100} { // the broker lists runs of 1024
 		t.Run(fmt.Sprint(backlog), func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {

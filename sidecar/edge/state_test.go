@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -137,6 +138,7 @@ func fullNote() (n forward.Note) {
 }
 
 func TestEveryFieldOfANoteSurvivesPackingAndReopening(t *testing.T) {
+	fixture.Slow(t)
 	want := fullNote()
 	e, _ := journaledEdge(t)
 	keep(e, want)
@@ -179,6 +181,7 @@ func TestStateKeepsEveryFieldInTheReleasedFormat(t *testing.T) {
 }
 
 func TestJournalInTheReleasedFormatReplacesRows(t *testing.T) {
+	fixture.Slow(t)
 	e, _ := journaledEdge(t)
 	file := plainFile(e.o.Dir)
 	whole, err := file.Load()
@@ -212,6 +215,7 @@ func FuzzTableJSON(f *testing.F) {
 }
 
 func TestConcurrentNotesShareAFlush(t *testing.T) {
+	fixture.Slow(t)
 	const callers = 50
 	e, disk := journaledEdge(t)
 	var syncs atomic.Int32
@@ -244,6 +248,7 @@ func TestConcurrentNotesShareAFlush(t *testing.T) {
 }
 
 func TestNoteOfAFailedSaveIsInTheNextOne(t *testing.T) {
+	fixture.Slow(t)
 	e, disk := journaledEdge(t)
 	for topic, next := range []func(){func() { keepSent(e, 9, 1, 3) }, e.table.SavePositions, e.Close} {
 		disk.SetHook(func(faultfs.Op) *faultfs.Fault { return &faultfs.Fault{Err: syscall.ENOSPC} })
@@ -260,6 +265,7 @@ func TestNoteOfAFailedSaveIsInTheNextOne(t *testing.T) {
 
 // The file is encoded several times during a save, and each time must give the same text.
 func TestNoteStagedDuringARewriteIsInTheNextSave(t *testing.T) {
+	fixture.Slow(t)
 	e, disk := journaledEdge(t)
 	position := ""
 	disk.SetHook(func(faultfs.Op) *faultfs.Fault {
@@ -276,6 +282,7 @@ func TestNoteStagedDuringARewriteIsInTheNextSave(t *testing.T) {
 }
 
 func TestPowerCutLeavesTheNotesBeforeOrAfterASave(t *testing.T) {
+	fixture.Slow(t)
 	e, disk := journaledEdge(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	current := func() map[string]forward.Note {

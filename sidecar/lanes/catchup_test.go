@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -59,6 +60,7 @@ func (s mqttSite) wantPace(livePerSecond int) {
 }
 
 func TestBacklogIsPacedWhateverCausedIt(t *testing.T) {
+	fixture.Slow(t)
 	const backlog = 2000
 	for name, cause := range map[string]func(mqttSite){
 		"outage": func(s mqttSite) { s.outage(func() { s.put("t", "k", backlog) }) },
@@ -107,6 +109,7 @@ func TestBacklogIsPacedWhateverCausedIt(t *testing.T) {
 }
 
 func TestPaceComesOnTopOfLiveTraffic(t *testing.T) {
+	fixture.Slow(t)
 	for _, order := range []streams.Order{streams.OrderQueue, streams.OrderKey, streams.OrderNone} {
 		simulateMQTT(t, fmt.Sprint(order), func(_ *testing.T, s mqttSite) {
 			s.policies["t"] = streams.Policy{Order: order}

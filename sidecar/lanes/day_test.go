@@ -9,10 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 func TestADayOfTrafficLeavesNothingBehind(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		for _, order := range orders {
 			s.policies[string(order)] = streams.Policy{Order: order}

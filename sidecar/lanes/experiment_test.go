@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
@@ -23,8 +24,8 @@ func reportedAs(s *site, cause upstream.Cause) (n int) {
 	return n
 }
 
-//test:long
 func TestRefusalOfEverythingIsAnOutage(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		s.put("t", "good", 1)
 		r.require(s, 5*time.Second, 1, 0)
@@ -48,8 +49,8 @@ func TestRefusalOfEverythingIsAnOutage(t *testing.T) {
 	})
 }
 
-//test:long
 func TestLastMessageWaitsForAWitness(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(_ *testing.T, s *site, r *refuser, _ refusalStyle) {
 		s.put("t", "good", 1)
 		s.put("t", "bad", 1)
@@ -61,8 +62,8 @@ func TestLastMessageWaitsForAWitness(t *testing.T) {
 	})
 }
 
-//test:long
 func TestScatteredBadMessagesShareOneWait(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		for _, bad := range []int{3, 1, 1, 2, 1, 1} {
 			s.accept("t", "bad", bad)
@@ -76,8 +77,8 @@ func TestScatteredBadMessagesShareOneWait(t *testing.T) {
 	})
 }
 
-//test:long
 func TestFlakyServerCausesNoDeadLetter(t *testing.T) {
+	fixture.Slow(t)
 	for name, fails := range map[string]func(rng *rand.Rand, request int, age time.Duration) bool{
 		"at random":     func(rng *rand.Rand, _ int, _ time.Duration) bool { return rng.IntN(10) < 6 },
 		"in turn":       func(_ *rand.Rand, request int, _ time.Duration) bool { return request%4 > 0 },
@@ -99,8 +100,8 @@ func TestFlakyServerCausesNoDeadLetter(t *testing.T) {
 	}
 }
 
-//test:long
 func TestKeyThatRecoversIsOnlyOvertakenByOtherKeys(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		r.refuse(func(body []byte) bool { return bytes.Contains(body, []byte("goodLater")) })
 		s.accept("t", "goodLater", 5)
@@ -116,8 +117,8 @@ func TestKeyThatRecoversIsOnlyOvertakenByOtherKeys(t *testing.T) {
 	})
 }
 
-//test:long
 func TestOutageAfterTheFirstWitnessBlamesNothing(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(_ *testing.T, s *site, r *refuser, _ refusalStyle) {
 		r.refuse(func(body []byte) bool { return len(r.stored) > 0 || bytes.Contains(body, []byte("goodLater")) })
 		s.accept("t", "goodLater", 1)
@@ -217,6 +218,7 @@ func TestLiveTrackBorrowsAWitness(t *testing.T) {
 }
 
 func TestEachTrackIsTheOthersWitness(t *testing.T) {
+	fixture.Slow(t)
 	for _, order := range []streams.Order{streams.OrderKey, streams.OrderNone, streams.LatestWins} {
 		withWebhook(t, streams.Policy{Order: order}, func(_ *testing.T, s *site, r *refuser) {
 			s.tune(func(u *Upstream) { u.Limit.Messages = 1 }) // so that the backlog lasts under any order
@@ -291,8 +293,8 @@ func TestExperimentKeepsToRetryAfter(t *testing.T) {
 	})
 }
 
-//test:long
 func TestQueuesThatCompeteForAQuotaGetNoDeadLetter(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, _ refusalStyle) {
 		used := map[time.Time]int{}
 		r.refuse(func([]byte) bool {

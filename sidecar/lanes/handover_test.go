@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream"
@@ -181,6 +182,7 @@ func TestAFilterAddedAfterATransferKeepsTheBacklog(t *testing.T) {
 }
 
 func TestPowerCutAtEveryStepOfARename(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		s.policies["t"] = streams.Policy{Order: streams.OrderNone}
 		s.core.bandwidth = 20_000

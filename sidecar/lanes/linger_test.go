@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -60,6 +61,7 @@ func TestAnAcknowledgementDoesNotEndTheLinger(t *testing.T) {
 }
 
 func TestWhatDoesNotLinger(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		policy     streams.Policy
 		more       int

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
@@ -25,6 +26,7 @@ func narrow(t *testing.T, f func(*testing.T, *site)) {
 }
 
 func TestPriorityThenWeight(t *testing.T) {
+	fixture.Slow(t)
 	narrow(t, func(t *testing.T, s *site) {
 		s.policies = map[string]streams.Policy{"heavy": {Priority: 1, Weight: 3}, "light": {Priority: 1}}
 		s.start()
@@ -71,6 +73,7 @@ func TestLiveDataDoesNotWaitForTheDebtsOfOthers(t *testing.T) {
 }
 
 func TestNewTrafficDoesNotStarveTheBacklog(t *testing.T) {
+	fixture.Slow(t)
 	narrow(t, func(t *testing.T, s *site) {
 		s.policies["t"] = streams.Policy{Order: streams.OrderNone}
 		s.start()

@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
 
 // A permit is issued for an estimated size, but its batch has at least one whole message.
 func TestLargeMessagesOfManyQueuesAreNotAllCopiedAtOnce(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		const topics, size = 8, maxBufferedBytes / 2
 		s.segment = 4 * size

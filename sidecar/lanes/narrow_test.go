@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sockets"
@@ -19,6 +20,7 @@ import (
 )
 
 func TestAlarmsPassADrainThatFillsTheLink(t *testing.T) {
+	fixture.Slow(t)
 	for _, c := range []struct{ bandwidth, topics int }{{4000, 1}, {8000, 1}, {8000, 20}, {8000, 200}, {64_000, 4}} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *site) {

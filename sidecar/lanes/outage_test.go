@@ -6,10 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream"
 )
 
 func TestHoursOfOutageCostOneProbeAtATimeAndEndByThemselves(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		s.core.behave(refusing)
 		s.start()
@@ -93,6 +95,7 @@ func TestWedgedLaneIsNotProgressing(t *testing.T) {
 }
 
 func TestOneFailingTopicHoldsUpNoOther(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		s.core.behave(func(b upstream.Batch) (int, int, error) {
 			if b.Topic == "forbidden" {

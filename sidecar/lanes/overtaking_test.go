@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream"
@@ -37,6 +38,7 @@ func (s *site) powerCut(seed uint64, lasting time.Duration) {
 }
 
 func TestWhatOvertakesABacklog(t *testing.T) {
+	fixture.Slow(t)
 	for order, c := range map[streams.Order]struct{ newKey, oldKey bool }{
 		streams.OrderQueue: {}, streams.OrderKey: {true, false}, streams.OrderNone: {true, true}, streams.LatestWins: {true, true},
 	} {
@@ -68,6 +70,7 @@ func TestWhatOvertakesABacklog(t *testing.T) {
 }
 
 func TestLiveDataOvertakesAgainAfterASecondOutage(t *testing.T) {
+	fixture.Slow(t)
 	narrow(t, func(t *testing.T, s *site) {
 		s.policies["t"] = streams.Policy{Order: streams.OrderNone}
 		s.start()
@@ -83,6 +86,7 @@ func TestLiveDataOvertakesAgainAfterASecondOutage(t *testing.T) {
 }
 
 func TestLatestWinsWithMoreKeysThanItRemembers(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		const keys = mostKeys + 2*liveBatch
 		s.policies["t"] = streams.Policy{Order: streams.LatestWins}
@@ -143,6 +147,7 @@ func TestDeletedTopicLeavesNoSplit(t *testing.T) {
 
 // The upstream itself watches that no message changes its track.
 func TestRandomFaultsAndPowerCutsLoseAndReorderNothing(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *site) {

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
 )
@@ -36,8 +37,8 @@ func (q *serverQuota) judge(b upstream.Batch) (int, int, error) {
 	return n, n, &upstream.BusyError{After: time.Second, Err: errRefused}
 }
 
-//test:long
 func TestPaceFollowsAQuota(t *testing.T) {
+	fixture.Slow(t)
 	const seconds, backlog = 120, 16_000
 	for name, c := range map[string]struct {
 		quota          serverQuota

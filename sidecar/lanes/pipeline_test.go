@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -61,6 +62,7 @@ func (p *pipelined) Start(ctx context.Context, b upstream.Batch) upstream.Pendin
 }
 
 func TestWindowFillsALongLinkWithOneQueue(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		s.core.bandwidth = 4 << 20
 		s.pipeline(200 * time.Millisecond)
@@ -78,6 +80,7 @@ func TestWindowFillsALongLinkWithOneQueue(t *testing.T) {
 }
 
 func TestWindowShrinksWithTheLinkSoThatLiveDataStaysFresh(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		s.core.bandwidth = 1 << 20
 		s.pipeline(100 * time.Millisecond)
@@ -111,6 +114,7 @@ func TestATrickleSharesRequestsOnALongLink(t *testing.T) {
 }
 
 func TestRejectionsWasteLittleOfTheLink(t *testing.T) {
+	fixture.Slow(t)
 	for _, good := range []int{0, 9, 99} {
 		simulate(t, func(t *testing.T, s *site) {
 			const rejections = 60
@@ -174,6 +178,7 @@ func TestIdleAndWaitingQueuesHaveNoGoroutine(t *testing.T) {
 }
 
 func TestForwardingResumesWithin30SecondsOfAnyOutage(t *testing.T) {
+	fixture.Slow(t)
 	for name, outage := range map[string]behaviour{"refused": refusing, "silent": silent} {
 		simulate(t, func(t *testing.T, s *site) {
 			s.pipeline(0)
@@ -238,6 +243,7 @@ func TestDeniedTracesCountAsFiltered(t *testing.T) {
 }
 
 func TestPipelinedRandomFaultsAndPowerCutsLoseAndReorderNothing(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *site) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
@@ -148,8 +149,8 @@ func (r *refuser) require(s *site, after time.Duration, stored, letters int) {
 	}
 }
 
-//test:long
 func TestLongRunOfRefusalsHoldsUpLaterMessagesForAboutAMinute(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		s.put("t", "good", 1)
 		r.require(s, 5*time.Second, 1, 0)
@@ -165,8 +166,8 @@ func TestLongRunOfRefusalsHoldsUpLaterMessagesForAboutAMinute(t *testing.T) {
 	})
 }
 
-//test:long
 func TestMessagesThatAreSetAsideAreTriedButNotForEver(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, _ refusalStyle) {
 		for _, bad := range []int{100, 40, 1, 0} {
 			s.accept("t", "good", 1)
@@ -181,8 +182,8 @@ func TestMessagesThatAreSetAsideAreTriedButNotForEver(t *testing.T) {
 	})
 }
 
-//test:long
 func TestSettingsThatNeverWorkedKeepTheBacklog(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(_ *testing.T, s *site, r *refuser, _ refusalStyle) {
 		s.put("t", "bad", 20)
 		r.require(s, 10*time.Minute, 0, 0)
@@ -196,8 +197,8 @@ func TestSettingsThatNeverWorkedKeepTheBacklog(t *testing.T) {
 	})
 }
 
-//test:long
 func TestFullDeadLetterStoreDropsNothing(t *testing.T) {
+	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		s.letters.Apply(deadletters.Settings{MaxMessages: 10})
 		r.refuse(func(body []byte) bool { return bytes.Contains(body, []byte("goodLater")) })

@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 // After a crash, a ledger takes a settled message beyond the upstream's cursor for a lost one, and has it sent again.
 func TestHistoryOfATrackHasOnlyItsOwnMessages(t *testing.T) {
+	fixture.Slow(t)
 	for _, order := range []streams.Order{streams.OrderKey, streams.OrderNone} {
 		narrow(t, func(t *testing.T, s *site) {
 			s.policies["t"] = streams.Policy{Order: order}

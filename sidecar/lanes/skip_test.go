@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -119,6 +120,7 @@ func TestSkipBlocksTheKey(t *testing.T) {
 }
 
 func TestSkipOnTheLiveTrack(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		s.policies["t"] = streams.Policy{Order: streams.OrderNone}
 		s.limit(Profile{Rate: 5000})
@@ -172,8 +174,8 @@ func TestSkipSparesATopicThatWasCreatedAgain(t *testing.T) {
 	})
 }
 
-//test:long
 func TestPowerCutAtEachStepOfASkip(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
 		disk, dir := s.fragile(), t.TempDir()
 		s.core.behave(refusing)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -30,6 +31,7 @@ func (s *site) produceUntilGrowing(n int, interval, limit time.Duration) string 
 }
 
 func TestBacklogThatCannotCatchUpNamesItsLimit(t *testing.T) {
+	fixture.Slow(t)
 	narrow := func(s *site) { s.core.bandwidth = 10 * bodyBytes }
 	for name, c := range map[string]struct {
 		prepare         func(*site)
@@ -68,8 +70,8 @@ func TestBacklogThatHasLeftIsNoProblem(t *testing.T) {
 	})
 }
 
-//test:long
 func TestBacklogThatWillCatchUpIsNoProblem(t *testing.T) {
+	fixture.Slow(t)
 	for name, event := range map[string]func(*site){
 		"burst":                func(s *site) { s.put("t", "k", 3000) },
 		"outage":               func(s *site) { s.core.behave(refusing) },
@@ -95,8 +97,8 @@ func TestBacklogThatWillCatchUpIsNoProblem(t *testing.T) {
 	}
 }
 
-//test:long
 func TestBacklogThatLeavesBetweenSamplesIsNoProblem(t *testing.T) {
+	fixture.Slow(t)
 	for phase := range 5 {
 		simulate(t, func(t *testing.T, s *site) {
 			s.core.bandwidth = 10 * bodyBytes
@@ -107,8 +109,8 @@ func TestBacklogThatLeavesBetweenSamplesIsNoProblem(t *testing.T) {
 	}
 }
 
-//test:long
 func TestFrequentRefusalsAreNamedAsTheLimit(t *testing.T) {
+	fixture.Slow(t)
 	withWebhook(t, streams.Policy{}, func(t *testing.T, s *site, _ *refuser) {
 		for second := 0; second < 200 && s.growingText() == ""; second++ {
 			s.put("t", "good", 3)

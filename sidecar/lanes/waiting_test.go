@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
@@ -63,6 +64,7 @@ func (s *site) drainWithin(limit time.Duration) error {
 }
 
 func TestWaitingMessageIsNamedAndSkipped(t *testing.T) {
+	fixture.Slow(t)
 	for status, mayBeStored := range map[int]bool{400: false, 403: false, 429: false, 500: true, 504: true, noResponse: true, closesConnection: true} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *site) {
@@ -135,6 +137,7 @@ func TestWaitingQueuesMakeOneProblem(t *testing.T) {
 }
 
 func TestDrainNamesAWaitingMessage(t *testing.T) {
+	fixture.Slow(t)
 	for _, status := range []int{400, 429, 500, closesConnection} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *site) {

@@ -12,6 +12,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 	packets3 "github.com/eclipse/paho.mqtt.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
@@ -68,6 +69,7 @@ func (s *connections) anyHungUp() bool {
 }
 
 func TestEveryMessageOfQoS0IsStoredOrReportedWhenAConnectionIsEnded(t *testing.T) {
+	fixture.Slow(t)
 	const maxPacket = 1024
 	for name, tt := range map[string]struct {
 		first      []byte // sent before the messages

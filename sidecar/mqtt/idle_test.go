@@ -55,9 +55,8 @@ func TestMoreTasksThanWorkersTakeTurns(t *testing.T) {
 }
 
 // On Linux these connections are idle without a goroutine.
-//
-//test:long
 func TestConnectionsBeyondThePollingThresholdAreServedTimedOutAndStopped(t *testing.T) {
+	fixture.Slow(t)
 	s := newSite(t)
 	s.o.MaxConnections = 2 * pollAbove
 	s.start(false)

@@ -13,6 +13,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/storage/mqttstate"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
@@ -160,6 +161,7 @@ func (l *storedLog) Find(_ context.Context, _ int64, ids map[string]bool) (map[s
 }
 
 func TestQoS2IsStoredAndDeliveredOnceWhereverThePowerIsCut(t *testing.T) {
+	fixture.Slow(t)
 	for cut := range 30 {
 		bubble(t, func(t *testing.T, s *site) {
 			disk := s.slowDisk()

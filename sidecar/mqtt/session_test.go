@@ -9,6 +9,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -68,6 +69,7 @@ func TestSubscriberThatDoesNotReadHoldsUpNobody(t *testing.T) {
 }
 
 func TestOrphanedSessionsEndWithTheirQueues(t *testing.T) {
+	fixture.Slow(t)
 	for name, end := range map[string]func(*site){
 		"expiry":       func(*site) { time.Sleep(73 * time.Hour) },
 		"clean start":  func(s *site) { s.connect(4, "l").vanish() },

@@ -9,6 +9,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -191,6 +192,7 @@ func TestJobThatOnlyAnAbsentMemberMayReadHoldsUpNoOther(t *testing.T) {
 }
 
 func TestEveryJobIsAcknowledgedOnceWhileMembersComeAndGo(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(5) {
 		bubble(t, func(t *testing.T, s *site) {
 			random, done, posted := rand.New(rand.NewPCG(seed, 0)), map[string]int{}, 0

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -29,6 +30,7 @@ func onFaultFS(t *testing.T, u *setup) *faultfs.FS {
 }
 
 func TestPowerCutLeavesEveryMessageOrItsGap(t *testing.T) {
+	fixture.Slow(t)
 	u := with(Policy{MaxMessages: 4, WhenFull: DropOldest})
 	u.paused = true
 	disk, images := onFaultFS(t, &u), t.TempDir()
@@ -69,6 +71,7 @@ func TestPowerCutLeavesEveryMessageOrItsGap(t *testing.T) {
 }
 
 func TestPowerCutKeepsWhatEachLevelPromisesAndTheAge(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct {
 		ack   protocol.Level
 		flush spool.FlushMode
@@ -171,8 +174,8 @@ func (d smallDisk) Space(dir string) (free, total int64, err error) {
 	return free, total, nil
 }
 
-//test:long
 func TestFullStoreFollowsWhenFull(t *testing.T) {
+	fixture.Slow(t)
 	for name, store := range map[string]spool.Options{"limit": {MaxBytes: 1 << 20}, "disk": {FS: smallDisk{segment.OS(), 1 << 20}}} {
 		u := with(Policy{WhenFull: DropOldest})
 		u.Policies, u.store = append(u.Policies, Policy{Name: "dear", Topics: []string{"dear"}, WhenFull: DropOldest, Priority: 1}), store

@@ -62,7 +62,10 @@ func (p *producer) call(code protocol.RequestCode, h protocol.Header) {
 	p.begin(protocol.NewRequest(code, h, nil))(protocol.Success, "")
 }
 
-func TestAnswerSaysTheLevelReached(t *testing.T) { fixture.Bubble(t, testAnswerSaysTheLevelReached) }
+func TestAnswerSaysTheLevelReached(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testAnswerSaysTheLevelReached)
+}
 
 func testAnswerSaysTheLevelReached(t *testing.T) {
 	const noWait = "WAIT\x01false\x02"

@@ -148,6 +148,7 @@ func TestEachStepBackRevivesWhatIsYoungEnough(t *testing.T) {
 }
 
 func TestSuspensionEnds(t *testing.T) {
+	fixture.Slow(t)
 	for name, end := range map[string]func(*site){
 		"certain": func(*site) { pass(11 * time.Minute) },
 		"space": func(s *site) {
@@ -172,8 +173,8 @@ func TestSuspensionEnds(t *testing.T) {
 	}
 }
 
-//test:long
 func TestPowerCutLosesNoSuspendedMessage(t *testing.T) {
+	fixture.Slow(t)
 	u := with(Policy{TTL: time.Hour})
 	disk, images := onFaultFS(t, &u), t.TempDir()
 	onHost(t, u, func(t *testing.T, s *site, host *hostclock.Host) {

@@ -16,6 +16,7 @@ import (
 )
 
 func TestFullStreamRefusesAndDropsNothing(t *testing.T) {
+	fixture.Slow(t)
 	for limit, p := range map[string]Policy{"max_messages": {MaxMessages: 5}, "max_bytes": {MaxBytes: 6500}, "max_age": {MaxAge: 5 * time.Second}} {
 		t.Run(limit, func(t *testing.T) {
 			bubble(t, with(p), func(t *testing.T, s *site) {
@@ -114,6 +115,7 @@ func TestDropOldestGoesByTheOrderOfTheLog(t *testing.T) {
 }
 
 func TestFloorOutlastsItsMessages(t *testing.T) {
+	fixture.Slow(t)
 	u := with(Policy{MaxMessages: 1, WhenFull: DropOldest})
 	u.store.MaxAge = time.Minute
 	bubble(t, u, func(t *testing.T, s *site) {
@@ -132,6 +134,7 @@ func TestFloorOutlastsItsMessages(t *testing.T) {
 }
 
 func TestResidenceTimeIgnoresTheClockAndSurvivesStarts(t *testing.T) {
+	fixture.Slow(t)
 	for cause, p := range map[Cause]Policy{Expired: {TTL: time.Minute}, TooOld: {MaxAge: time.Minute, WhenFull: DropOldest}} {
 		var wall atomic.Int64
 		wall.Store(5)
@@ -161,6 +164,7 @@ func TestResidenceTimeIgnoresTheClockAndSurvivesStarts(t *testing.T) {
 }
 
 func TestMessageAgesWhenTheLogHasMovedOn(t *testing.T) {
+	fixture.Slow(t)
 	u := with(Policy{TTL: 30 * time.Second})
 	u.store.MaxBytes = 512 << 10
 	bubble(t, u, func(t *testing.T, s *site) {

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestPoliciesDropOnlyWhatAMajorityWould(t *testing.T) {
+	fixture.Slow(t)
 	four, eight := Policy{MaxMessages: 4, WhenFull: DropOldest}, Policy{MaxMessages: 8, WhenFull: DropOldest}
 	second, hour := Policy{TTL: time.Second}, Policy{TTL: time.Hour}
 	elsewhere := Settings{Policies: []Policy{{Name: "s", Topics: []string{"other"}, TTL: time.Second}}}

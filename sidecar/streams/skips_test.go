@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestSkipsAreSummedAndSavedAtABoundedRate(t *testing.T) {
@@ -79,6 +81,7 @@ func TestSkipsOfManySourcesKeepTheirCountsInFewGaps(t *testing.T) {
 }
 
 func TestStartReportsOnceAnInputThatWasBuffering(t *testing.T) {
+	fixture.Slow(t)
 	for _, buffering := range []bool{true, false} {
 		bubble(t, with(Policy{}), func(t *testing.T, s *site) {
 			s.SetBuffering("syslog", "t", true)

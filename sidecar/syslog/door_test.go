@@ -87,6 +87,7 @@ func hold(t *testing.T, e *ingesttest.Engine) (release func()) {
 }
 
 func TestEveryKindOfSocket(t *testing.T) {
+	fixture.Slow(t)
 	dir := socketstest.Dir(t)
 	d, e := open(t, Options{Datagrams: append(anyPort, "unix:"+dir+"/d"), Streams: append(anyPort, "unix:"+dir+"/s"), MaxMessage: 100})
 	run(t, d)
@@ -109,6 +110,7 @@ func TestEveryKindOfSocket(t *testing.T) {
 }
 
 func TestDatagramsBeyondTheBufferAreDroppedAndCounted(t *testing.T) {
+	fixture.Slow(t)
 	for _, o := range []Options{{Datagrams: anyPort, BufferMessages: 10}, {Datagrams: anyPort, BufferBytes: 100}} {
 		d, e := open(t, o)
 		release := hold(t, e)

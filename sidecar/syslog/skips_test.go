@@ -121,6 +121,7 @@ func TestStalledLongLinesAreBoundedAndYield(t *testing.T) {
 }
 
 func TestStopStoresOrReportsTheLinesThatTheKernelHolds(t *testing.T) {
+	fixture.Slow(t)
 	for name, full := range map[string]bool{"slow disk": false, "full stream": true} {
 		t.Run(name, func(t *testing.T) {
 			d, e, gaps := openWithGaps(t, Options{Streams: anyPort, BufferMessages: 100})

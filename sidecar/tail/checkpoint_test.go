@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
 )
 
@@ -162,6 +163,7 @@ func (h *host) messagesByStream() map[string][]string {
 }
 
 func TestCrashesDoNotChangeJoinedAndSplitMessages(t *testing.T) {
+	fixture.Slow(t)
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 37))
 		h, undisturbed := newHost(t, "*.log"), newHost(t, "*.log")

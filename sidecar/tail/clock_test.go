@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // eachClockStep runs a test with a clock that steps at each of some points, while the input is stopped or is
@@ -37,6 +39,7 @@ func eachClockStep(t *testing.T, pattern string, points int, test func(h *host, 
 }
 
 func TestAStepOfTheClockNeitherSkipsNorReordersRotations(t *testing.T) {
+	fixture.Slow(t)
 	// The first name is history.
 	for _, names := range []string{
 		"app.log.5 app.log.4 app.log.3 app.log.2 app.log.1",
@@ -76,6 +79,7 @@ func TestAStepOfTheClockNeitherSkipsNorReordersRotations(t *testing.T) {
 }
 
 func TestAStepOfTheClockSkipsNoTargetOfALink(t *testing.T) {
+	fixture.Slow(t)
 	for _, targets := range [][]int{{2, 3, 5, 6}, {8, 9, 0, 2}} {
 		eachClockStep(t, "logs/app.log", len(targets), func(h *host, pause, next func()) {
 			h.write("pod/1.log", "history\n")
@@ -128,6 +132,7 @@ func (h *host) rotateAsKubelet(between func()) {
 }
 
 func TestKubeletRotationsAreReadInOrder(t *testing.T) {
+	fixture.Slow(t)
 	for _, pattern := range []string{"*.log", "*"} {
 		for _, watching := range []bool{false, true} {
 			eachClockStep(t, pattern, 5, func(h *host, pause, next func()) {

@@ -151,8 +151,8 @@ func TestABusyLogIsReadBetweenStores(t *testing.T) {
 	})
 }
 
-//test:long
 func TestPendingLinesArriveOnceAndInOrder(t *testing.T) {
+	fixture.Slow(t)
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		h := newHistory(t, seed)
 		for range 20 {

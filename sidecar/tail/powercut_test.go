@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/internal/storage/commit"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/spool"
@@ -45,6 +46,7 @@ func (h *host) withSpool(fsys segment.FS, dir string, flush spool.FlushMode, use
 }
 
 func TestPowerCutAtAnyStepRepeatsAndSkipsNoLine(t *testing.T) {
+	fixture.Slow(t)
 	for _, flush := range []spool.FlushMode{spool.FlushSync, spool.FlushAsync} {
 		h, dir, root, random := newHost(t, "*.log"), t.TempDir(), t.TempDir(), rand.New(rand.NewPCG(1, 2))
 		disk, err := faultfs.New(dir)

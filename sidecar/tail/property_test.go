@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf16"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func encode(e encoding, text string) string {
@@ -316,8 +318,8 @@ func (h *history) arrived(name string) (lines []string) {
 	return lines
 }
 
-//test:long
 func TestEveryLineArrivesOnceAndInOrder(t *testing.T) {
+	fixture.Slow(t)
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		h := newHistory(t, seed)
 		for range 60 {

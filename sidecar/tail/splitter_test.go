@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 const stamp = "2026-03-01T10:00:00.123456789Z"
@@ -91,6 +93,7 @@ func (s sample) host(t *testing.T) *host {
 }
 
 func TestFormatsGiveTheSameMessagesWhereverARestartFalls(t *testing.T) {
+	fixture.Slow(t)
 	for name, s := range samples {
 		for _, step := range []int{len(s.content), 1 + len(s.content)/50} {
 			t.Run(fmt.Sprint(name, " by ", step), func(t *testing.T) {

@@ -47,6 +47,7 @@ func serveWith(t *testing.T, in ingest.Options, o Options) (dial func() net.Conn
 }
 
 func TestClientThatWritesBeforeItReadsSeesEarlyErrors(t *testing.T) {
+	fixture.Slow(t)
 	cert, key := fixture.Certificate(t)
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
@@ -117,6 +118,7 @@ func exported(t testing.TB, n int) (dir, path string) {
 }
 
 func TestImportCompressesAndDeletesNothing(t *testing.T) {
+	fixture.Slow(t)
 	const n = 3000
 	_, path := exported(t, n)
 	o := ImportOptions{Path: path, Store: options(t.TempDir())}
@@ -297,6 +299,7 @@ func TestExportDoesNotResumeAnother(t *testing.T) {
 // TestCheckFindsEveryFlippedByteAndLength: no change of an export goes unseen,
 // and messages before it are still had.
 func TestCheckFindsEveryFlippedByteAndLength(t *testing.T) {
+	fixture.Slow(t)
 	_, path := exported(t, 5)
 	whole, err := os.ReadFile(path)
 	if err != nil {

@@ -42,6 +42,7 @@ func interrupted(t *testing.T, path string, hook func(ffs *faultfs.FS, n int64) 
 }
 
 func TestImportInterruptedSample(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) { importInterrupted(t, 7) })
 }
 
@@ -85,6 +86,7 @@ func importInterrupted(t *testing.T, stride int64) {
 }
 
 func TestImportGoesOnAfterFailureSample(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) { importAfterFailure(t, 7) })
 }
 
@@ -126,7 +128,10 @@ func importAfterFailure(t *testing.T, stride int64) {
 
 // TestImportAfterTheStoreRan: between the interruption and the next try other
 // messages were stored.
-func TestImportAfterTheStoreRan(t *testing.T) { fixture.Bubble(t, testImportAfterTheStoreRan) }
+func TestImportAfterTheStoreRan(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, testImportAfterTheStoreRan)
+}
 
 func testImportAfterTheStoreRan(t *testing.T) {
 	const n = 40

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -64,6 +65,7 @@ func unreadable(t *testing.T, c Content, records []message.View) (missing int) {
 }
 
 func TestDamageCostsAtMostItsBlock(t *testing.T) {
+	fixture.Slow(t)
 	f, data, records := compressed(t, 9000, 9000, 9000, 9000, 9000, 9000, 9000, 0, 2*blockBytes)
 	for at := range data {
 		want := 3

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -144,6 +145,7 @@ func TestAddAllStopsAtTheFailedRecord(t *testing.T) {
 }
 
 func TestFindsAcrossFilesAndRestarts(t *testing.T) {
+	fixture.Slow(t)
 	s := newStore(t)
 	x, last := s.recovered(small, true, 0)
 	if last != -1 {
@@ -219,7 +221,10 @@ func TestTimeBounds(t *testing.T) {
 
 // Whatever a file holds, opening and asking end, and a file whose header makes no
 // sense is set aside.
-func TestDamageSample(t *testing.T) { damageBytes(t, 7) }
+func TestDamageSample(t *testing.T) {
+	fixture.Slow(t)
+	damageBytes(t, 7)
+}
 
 // damageBytes damages every stride-th byte of an index file, one at a time.
 func damageBytes(t *testing.T, stride int) {

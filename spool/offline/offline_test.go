@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
@@ -197,6 +198,7 @@ func TestOpenRefuses(t *testing.T) {
 // TestVerifyFindsEveryFlippedByte flips bytes all over the records of a store:
 // each costs one range of the log and nothing behind it.
 func TestVerifyFindsEveryFlippedByte(t *testing.T) {
+	fixture.Slow(t)
 	dir := stopped(t, 300)
 	s, err := offline.Open(dir)
 	if err != nil {
@@ -225,6 +227,7 @@ func TestVerifyFindsEveryFlippedByte(t *testing.T) {
 }
 
 func TestVerifyFindsDamageOfEveryKind(t *testing.T) {
+	fixture.Slow(t)
 	queue := func(dir string) string { return filepath.Join(dir, "consumequeue", "orders", "0", segment.FileName(0)) }
 	for name, tt := range map[string]struct {
 		damage func(t *testing.T, dir string)

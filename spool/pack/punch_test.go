@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -26,6 +27,7 @@ func (r *run) write(id int32, m *modelQueue, n int64) error {
 
 // Freed chunks become holes and are used again, next to chunks that stay in use. Shrink then closes the holes.
 func TestPowerCutWhilePunchingHoles(t *testing.T) {
+	fixture.Slow(t)
 	dir := t.TempDir()
 	disk, err := faultfs.New(dir)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -185,6 +186,7 @@ func newRun(t *testing.T, seed uint64, fsys segment.FS, dir string) *run {
 
 // Random changes, checkpoints and restarts leave what a map has.
 func TestModel(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(6) {
 		r := newRun(t, seed, testfs.New(), t.TempDir())
 		for i := range 600 {
@@ -218,9 +220,8 @@ func TestModel(t *testing.T) {
 }
 
 // Before whatever call the power is cut: the queues are as the last checkpoint says.
-//
-//test:long
 func TestPowerCut(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(4) {
 		dir := filepath.Join(t.TempDir(), "live")
 		if err := os.Mkdir(dir, 0o755); err != nil {
@@ -263,9 +264,8 @@ func TestPowerCut(t *testing.T) {
 }
 
 // Calls that fail lose nothing: what a later checkpoint says is true.
-//
-//test:long
 func TestFailingCalls(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(12) {
 		dir := filepath.Join(t.TempDir(), "live")
 		if err := os.Mkdir(dir, 0o755); err != nil {

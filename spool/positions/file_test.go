@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -43,9 +44,8 @@ func change(rng *rand.Rand, at []Position, step int) []Position {
 }
 
 // Positions are what was saved last, also after a power cut before any call.
-//
-//test:long
 func TestPowerCut(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(8) {
 		dir := filepath.Join(t.TempDir(), "live")
 		if err := os.Mkdir(dir, 0o755); err != nil {
@@ -98,6 +98,7 @@ func TestPowerCut(t *testing.T) {
 // A save that fails leaves the position before, or that after it; later ones are not
 // harmed.
 func TestFailingCalls(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(20) {
 		dir := filepath.Join(t.TempDir(), "live")
 		if err := os.Mkdir(dir, 0o755); err != nil {
@@ -277,6 +278,7 @@ func TestNoRoomInTheList(t *testing.T) {
 // A process is killed before a move is synced, and the next one has moved on from it when the
 // power goes: what was durable before may not be all that is lost.
 func TestPowerCutAfterKill(t *testing.T) {
+	fixture.Slow(t)
 	killed := errors.New("killed")
 	for seed := range uint64(30) {
 		root := t.TempDir()

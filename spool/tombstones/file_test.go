@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/internal/testfs"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
@@ -56,6 +57,7 @@ func bury(f *File, rng *rand.Rand, end int64) (next map[string]int64, do func() 
 // What was buried is known after a power cut before any call, and what was taken back,
 // because the log had lost its end, does not return.
 func TestPowerCut(t *testing.T) {
+	fixture.Slow(t)
 	shorten(t)
 	for seed := range uint64(6) {
 		ffs, dir := live(t)
@@ -147,6 +149,7 @@ func TestJournalThatCannotBeWritten(t *testing.T) {
 
 // A deletion writes as much when thousands were before it.
 func TestDeletionCostsALine(t *testing.T) {
+	fixture.Slow(t)
 	ffs, dir := live(t)
 	f := load(t, ffs, dir)
 	written := 0

@@ -11,6 +11,7 @@ import (
 )
 
 func TestARestartedEdgeWaitsVisiblyForTheBrokerOfItsKeys(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		create := func() *protocol.Command {

@@ -37,6 +37,7 @@ func (s *commandedShop) popCommand(ordered bool, from byte) *protocol.Command {
 }
 
 func TestAPoppedCommandIsConsumedOnlyByItsAcknowledgement(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		ordered bool
 		again   byte // where an unacknowledged command returns

@@ -68,6 +68,7 @@ func (p *peer) commit(group, topic string, offset int64) {
 }
 
 func TestStatesOfCommandsOutlastBothEnds(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		s.command("a", "open", "")
@@ -104,6 +105,7 @@ func TestStatesOfCommandsOutlastBothEnds(t *testing.T) {
 }
 
 func TestACommandWaitsForItsFirstConsumerThroughAFlood(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		req := send(protocol.SendMessageV2, "commands", "open", message.PropertyTags, "a")
@@ -121,6 +123,7 @@ func TestACommandWaitsForItsFirstConsumerThroughAFlood(t *testing.T) {
 }
 
 func TestAReturnedCommandIsNotConsumed(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		for offset, level := range []int32{1, -1} { // a retry, and a dead letter
@@ -149,6 +152,7 @@ func TestAReturnedCommandIsNotConsumed(t *testing.T) {
 }
 
 func TestSubscribersAndEventReadersConsumeCommands(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		lan := s.newHost()
@@ -185,8 +189,8 @@ func TestSubscribersAndEventReadersConsumeCommands(t *testing.T) {
 	})
 }
 
-//test:long
 func TestARestoredEdgeUndoesNoConsumption(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, backup := startCommanded(t), t.TempDir()
 		s.command("a", "open", "30s")
@@ -207,8 +211,8 @@ func TestARestoredEdgeUndoesNoConsumption(t *testing.T) {
 	})
 }
 
-//test:long
 func TestAReusedOffsetInheritsNoState(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, backup := startCommanded(t), t.TempDir()
 		s.Stop()
@@ -241,6 +245,7 @@ func TestAnEdgeWithoutReportsConfirmsNothing(t *testing.T) {
 }
 
 func TestCommandsThatNoEdgeTakesAreANotice(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startCommanded(t)
 		s.enroll(identity("unstarted"))

@@ -64,6 +64,7 @@ func (c *core) wantListed(edge, want string) {
 }
 
 func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
+	fixture.Slow(t)
 	const ownTopic = "sidecar.downlinks.d: {upstream: core, from: 'orders-{edge}'}"
 	for name, c := range map[string]struct {
 		text   string
@@ -111,6 +112,7 @@ func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
 }
 
 func TestLateEdgeTriesAgainWhenAnUpstreamIsBack(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const reachable = "sidecar.upstreams.web={kind: rocketmq, namesrv: ['10.0.0.1:1']}"
 		s := startManaged(t, reachable)
@@ -131,6 +133,7 @@ func TestLateEdgeTriesAgainWhenAnUpstreamIsBack(t *testing.T) {
 }
 
 func TestCorrectedServerGetsEachMessageOnce(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, webUpstream)
 		web := s.core.startWeb()
@@ -152,6 +155,7 @@ func TestCorrectedServerGetsEachMessageOnce(t *testing.T) {
 }
 
 func TestOldFaultsDoNotCountAgainstAnOverlay(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, webUpstream, "sidecar.lanes=[{topics: ['*'], upstream: core}, {topics: [t], upstream: web}]", "reload.window=5s")
 		s.core.startWeb()
@@ -170,6 +174,7 @@ func TestOldFaultsDoNotCountAgainstAnOverlay(t *testing.T) {
 }
 
 func TestRoutesWithoutMessagesNeedAllowDrop(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, webUpstream, "sidecar.lanes=[{topics: [t], upstream: core}, {topics: [alarm, 'fire-*'], upstream: web}]", "reload.window=1s")
 		s.core.startWeb()
@@ -185,6 +190,7 @@ func TestRoutesWithoutMessagesNeedAllowDrop(t *testing.T) {
 }
 
 func TestRestoredCoreLeavesARollBackAlone(t *testing.T) {
+	fixture.Slow(t)
 	for _, hadIt := range []bool{true, false} {
 		fixture.Bubble(t, func(t *testing.T) {
 			s, backup := startManaged(t, "reload.window=1s"), filepath.Join(t.TempDir(), "backup")

@@ -11,6 +11,7 @@ import (
 )
 
 func TestAnEdgeRunsOnlyTheCommandsSinceItsIDFirstJoined(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		c.command("all", "old", "")
@@ -34,6 +35,7 @@ func TestAnEdgeRunsOnlyTheCommandsSinceItsIDFirstJoined(t *testing.T) {
 }
 
 func TestWaitingCommandsAreListedWhateverTheClockOfTheJoin(t *testing.T) {
+	fixture.Slow(t)
 	for _, off := range []time.Duration{-time.Hour, time.Hour} {
 		fixture.Bubble(t, func(t *testing.T) {
 			c, id := startCore(t), identity("a")

@@ -14,6 +14,7 @@ import (
 )
 
 func TestCommandsKeepTheirOrderWhateverTheirKeys(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c, sent := startCore(t), strings.Fields("1 2 3 4 5 6")
 		for i, body := range sent {

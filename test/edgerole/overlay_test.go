@@ -70,6 +70,7 @@ func (s *managedShop) wantRate(want string) {
 }
 
 func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t)
 		s.core.admin.must(send(protocol.SendMessageV2, "payroll", "x"))
@@ -105,6 +106,7 @@ func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
 }
 
 func TestOverlayThatBreaksARouteUnderTrafficIsRolledBack(t *testing.T) {
+	fixture.Slow(t)
 	large := strings.Repeat("x", 50<<10)
 	for lanes, cause := range map[string]string{
 		"[{topics: [t], upstream: core, body: '{body}{body}'}]":             "which are dead letters now",
@@ -131,6 +133,7 @@ func TestOverlayThatBreaksARouteUnderTrafficIsRolledBack(t *testing.T) {
 }
 
 func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t)
 		for range 5 {
@@ -162,6 +165,7 @@ func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
 }
 
 func TestFilterOnARelayedTopicMustBeAllowed(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, "sidecar.upstreams.out={kind: http, url: 'http://10.0.0.1:1'}", "sidecar.downlinks.d={upstream: core, from: commands}",
 			"sidecar.lanes=[{topics: [t, commands], upstream: core}, {topics: [commands], upstream: out}]")
@@ -174,6 +178,7 @@ func TestFilterOnARelayedTopicMustBeAllowed(t *testing.T) {
 }
 
 func TestOverlayThatTurnsProducersAwayIsRolledBack(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t)
 		s.begin(fleet.Rollout{Text: "sidecar.streams: [{name: small, topics: [t], max_bytes: 100}]"})
@@ -186,6 +191,7 @@ func TestOverlayThatTurnsProducersAwayIsRolledBack(t *testing.T) {
 }
 
 func TestOverlayDiscardsAStreamOnlyOnce(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t)
 		wantText(t, s.roll(fleet.Rollout{Text: "sidecar.removed_streams.discard: [x]"}), "done")
@@ -201,6 +207,7 @@ func TestOverlayDiscardsAStreamOnlyOnce(t *testing.T) {
 }
 
 func TestReadsLeaveTheBudgetForARollout(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, "sidecar.upstreams.core.daily_budget=150KiB")
 		var body string
@@ -214,6 +221,7 @@ func TestReadsLeaveTheBudgetForARollout(t *testing.T) {
 }
 
 func TestBacklogOutlastsAnOverlayThatStopsCounting(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const own, spare = "sidecar.streams=[{name: s, topics: [denied], ttl: 5s}]", "sidecar.upstreams.spare={kind: http, url: 'http://10.0.0.1:1'}"
 		s := startManaged(t, own, spare)
@@ -230,6 +238,7 @@ func TestBacklogOutlastsAnOverlayThatStopsCounting(t *testing.T) {
 }
 
 func TestInterruptedHealthWindowStopsNoRollout(t *testing.T) {
+	fixture.Slow(t)
 	for name, interrupt := range map[string]func(*managedShop){
 		"outage": func(s *managedShop) {
 			defer s.core.site.Block(coreAddress, s.core.last)()
@@ -265,6 +274,7 @@ func TestInterruptedHealthWindowStopsNoRollout(t *testing.T) {
 }
 
 func TestOverlayOutlastsRestartsAndReloadsWithoutTheCore(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const profile = "sidecar.upstreams.core.profiles=[{name: lte}]"
 		s := startManaged(t, profile)

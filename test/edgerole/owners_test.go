@@ -12,6 +12,7 @@ import (
 )
 
 func TestAUserCannotPassForAnotherUsersEdge(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		c.startSecondGroup() // with no gateway to share the owners

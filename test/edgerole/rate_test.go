@@ -47,6 +47,7 @@ type rateCase struct {
 }
 
 func TestAnEdgeOverItsRateKeepsItsBacklog(t *testing.T) {
+	fixture.Slow(t)
 	for name, tt := range map[string]rateCase{
 		"two groups":            {rate: 4000, size: 2000, unmeasured: true},
 		"large messages":        {rate: 4000, size: 40_000},

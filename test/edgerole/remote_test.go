@@ -35,6 +35,7 @@ func (p *peer) callEdge(edge, route string) string {
 }
 
 func TestOwnerAndRightsDecideOnCallsOfAnEdge(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		c.joinShop(identity("closed"))
@@ -68,6 +69,7 @@ func TestOwnerAndRightsDecideOnCallsOfAnEdge(t *testing.T) {
 }
 
 func TestResponsesOfAnEdgeHoldNoSecret(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		s := c.joinShop(identity("shop"), managed, "log.level=debug",
@@ -87,6 +89,7 @@ func TestResponsesOfAnEdgeHoldNoSecret(t *testing.T) {
 }
 
 func TestChangeDoesNotWaitInASilentLink(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		s := c.joinShop(identity("shop"), managed)
@@ -103,6 +106,7 @@ func TestChangeDoesNotWaitInASilentLink(t *testing.T) {
 }
 
 func TestEdgeWithADeniedTopicStaysWithinReach(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c, id := startCluster(t), identity("shop")
 		id.Send = []string{"allowed"}

@@ -22,6 +22,7 @@ import (
 )
 
 func TestEachInputRepliesToARequestOfTheCore(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCore(t)
 		c.admin.must(send(protocol.SendMessageV2, "commands", "for nobody"))

@@ -163,6 +163,7 @@ func (c *core) dataOfB() string {
 }
 
 func TestEveryRequestOfAnEdgeAgainstAnothersData(t *testing.T) {
+	fixture.Slow(t)
 	t.Run("gateway", func(t *testing.T) {
 		fixture.Bubble(t, func(t *testing.T) {
 			c := startCluster(t)

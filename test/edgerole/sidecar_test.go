@@ -91,6 +91,7 @@ func (c *core) wantNoDenial() {
 }
 
 func TestTheRoleSufficesForASidecar(t *testing.T) {
+	fixture.Slow(t)
 	for _, topics := range [][]string{{"*"}, {"orders", "rpc*"}} {
 		t.Run(topics[0], func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) { testTheRoleSuffices(t, topics) })
@@ -176,6 +177,7 @@ func (s *shop) wantReconciled() {
 }
 
 func TestADeniedTopicWaitsAloneUntilTheEdgeJoinsAgain(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c, dir := startCore(t), t.TempDir()
 		id := identity("a")

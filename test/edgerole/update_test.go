@@ -26,6 +26,7 @@ func (p *peer) wantSends(code protocol.ResponseCode, topics ...string) {
 }
 
 func TestAnUpdateMendsWhatTheListShows(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		c.join(identity("b"))
@@ -148,6 +149,7 @@ func TestWhatANewIdMeansForOtherEdges(t *testing.T) {
 }
 
 func TestAWildcardSendsNoCommandInATopicOfOtherEdges(t *testing.T) {
+	fixture.Slow(t)
 	for _, tag := range []string{"pump", "all"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			c := startCluster(t)

@@ -61,6 +61,7 @@ func wantWithheld(t *testing.T, text string) {
 }
 
 func TestServersWordsNeedTheRightToReadMessages(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := startCluster(t)
 		echo := c.startEcho()
@@ -95,6 +96,7 @@ func TestServersWordsNeedTheRightToReadMessages(t *testing.T) {
 }
 
 func TestCauseOfARolloutNeedsTheRightToReadMessages(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := &managedShop{core: startCluster(t)}
 		c := s.core

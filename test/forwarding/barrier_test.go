@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
 
 // After a topic gets more queues, its new messages wait until all older ones are forwarded. Only one of the new
 // messages can then show that the last old one is at fault.
 func TestSuspectBeforeAChangeOfQueuesDoesNotStopItsTopic(t *testing.T) {
+	fixture.Slow(t)
 	for _, c := range []struct {
 		name, laterKey string
 		transfers      bool

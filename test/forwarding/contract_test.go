@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
 
@@ -79,6 +80,7 @@ var contractFaults = []contractFault{
 
 // TestContract requires of each driver, without a sidecar around it, what its forward.Caps declare.
 func TestContract(t *testing.T) {
+	fixture.Slow(t)
 	for _, k := range kinds {
 		for i, fault := range contractFaults {
 			if fault.loses && k.hidesLoss || k.modelOnly {

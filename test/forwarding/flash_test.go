@@ -47,6 +47,7 @@ func (c *pageCounter) count(op faultfs.Op) *faultfs.Fault {
 // Each reading is saved by itself, which is the worst case: a page of cursors, and a page of positions if the upstream
 // has any. Every second one is filtered out, which changes acked_below.
 func TestTrickleWritesFewPagesOfState(t *testing.T) {
+	fixture.Slow(t)
 	const count, maxPagesEach = 24, 3
 	for _, k := range kinds {
 		t.Run(k.name, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -53,6 +54,7 @@ func (c dataOnlyCluster) settings(host string) object {
 }
 
 func TestGapRecordStaysAtTheEdgeOfAServerThatTakesOnlyData(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		m := newModel(t, kind{start: startWebhook("single"), readFrame: readChunk}, rand.New(rand.NewPCG(1, 1)))
 		m.config.cluster = dataOnlyCluster{m.config.cluster}

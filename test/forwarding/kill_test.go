@@ -22,8 +22,8 @@ func (h *host) kill() {
 	h.dir = dir
 }
 
-//test:long
 func TestKillRepeatsNothingThatWasAcknowledged(t *testing.T) {
+	fixture.Slow(t)
 	for _, k := range kinds {
 		if !k.hidesLoss { // the others have positions, which are saved before the cursors
 			continue

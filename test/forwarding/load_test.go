@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
@@ -17,6 +18,7 @@ import (
 )
 
 func TestLoadsFillTheLinkAndLetAlarmsPass(t *testing.T) {
+	fixture.Slow(t)
 	const narrow, wide, long, s = 8000, 1_250_000, 600 * time.Millisecond, time.Second
 	for name, c := range map[string]struct {
 		load

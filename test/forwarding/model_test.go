@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -74,6 +75,7 @@ func seedsOf(k kind) (list []int) {
 }
 
 func TestModel(t *testing.T) {
+	fixture.Slow(t)
 	for _, k := range slices.Concat(kinds, refusingKinds, roundKinds) {
 		for _, seed := range seedsOf(k) {
 			t.Run(fmt.Sprint(k.name, "/", seed), func(t *testing.T) {

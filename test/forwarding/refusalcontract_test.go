@@ -8,6 +8,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
@@ -50,6 +51,7 @@ var refusalFaults = []struct {
 
 // TestContractOfRefusals requires that a message is rejected if and only if it keeps failing while later ones get through.
 func TestContractOfRefusals(t *testing.T) {
+	fixture.Slow(t)
 	for _, k := range refusingKinds {
 		for _, with := range k.refusals {
 			for i, fault := range refusalFaults {
@@ -75,6 +77,7 @@ func TestContractOfRefusals(t *testing.T) {
 
 // A message that a later one has overtaken is not at fault for an outage that begins afterwards.
 func TestWitnessBeforeAnOutageBlamesNoMessage(t *testing.T) {
+	fixture.Slow(t)
 	const outage = packets.PubackUnspecifiedError
 	for name, codes := range map[string][]byte{
 		"after another code": {packets.PubackNotAuthorized, 0},

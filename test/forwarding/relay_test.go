@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol"
@@ -86,6 +87,7 @@ func property(m message.Message, name string) string {
 }
 
 func TestHTTPInputGetsPropertiesAndGapRecords(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		edge := startRelay(t, network, 1, 2, func(sidecar, upstream object) {
@@ -115,6 +117,7 @@ func TestHTTPInputGetsPropertiesAndGapRecords(t *testing.T) {
 }
 
 func TestRingOfHTTPUpstreamsStops(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		a, b := startRelay(t, network, 1, 2, nil), startRelay(t, network, 2, 1, nil)
@@ -129,6 +132,7 @@ func TestRingOfHTTPUpstreamsStops(t *testing.T) {
 }
 
 func TestRestoredSenderLosesNothingAtAnHTTPInput(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		hub, edge := startRelay(t, network, 2, 3, nil), startRelay(t, network, 1, 2, nil)
@@ -148,6 +152,7 @@ func TestRestoredSenderLosesNothingAtAnHTTPInput(t *testing.T) {
 }
 
 func TestIdleSenderRefillsAWipedHTTPInput(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		hub, edge := startRelay(t, network, 2, 3, nil), startRelay(t, network, 1, 2, nil)
@@ -162,6 +167,7 @@ func TestIdleSenderRefillsAWipedHTTPInput(t *testing.T) {
 }
 
 func TestWrongPasswordAtAnHTTPInputShowsWithoutAMessage(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		startRelay(t, network, 2, 3, func(sidecar, _ object) {

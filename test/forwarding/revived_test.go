@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
@@ -80,8 +81,8 @@ func (e *clockedEdge) wantStored(want ...string) {
 	}
 }
 
-//test:long
 func TestMessagesThatAWrongClockHasExpiredArriveOnce(t *testing.T) {
+	fixture.Slow(t)
 	for _, k := range kinds {
 		if k.modelOnly {
 			continue

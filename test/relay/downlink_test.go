@@ -74,6 +74,7 @@ func (s *site) wantOffline(reason string) {
 }
 
 func TestPatternFollowsTopicsAndBrokers(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, "s-1", "s-2")
 		s.start("roles=namesrv,broker")
@@ -105,6 +106,7 @@ func TestPatternFollowsTopicsAndBrokers(t *testing.T) {
 }
 
 func TestTopicDeletedWithABacklogIsAGap(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t) // Kafka lacks the topic, so the relay fills up
 		s.start("roles=namesrv,broker")
@@ -124,6 +126,7 @@ func TestTopicDeletedWithABacklogIsAGap(t *testing.T) {
 }
 
 func TestChangedPatternRepeatsNothing(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, data := newSite(t, "s-1"), "data="+t.TempDir()
 		s.start("roles=namesrv,broker")
@@ -141,6 +144,7 @@ func TestChangedPatternRepeatsNothing(t *testing.T) {
 }
 
 func TestRelayThatHasLostItsStoreSaysSo(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, "t", "u", "SLUICE_GAPS")
 		s.start("roles=namesrv,broker")
@@ -158,6 +162,7 @@ func TestRelayThatHasLostItsStoreSaysSo(t *testing.T) {
 }
 
 func TestStarRelaysKeysAndGapRecordsWithoutALoop(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, "t", "SLUICE_GAPS")
 		s.sidecar(1, toCore, "sidecar.streams=[{name: brief, topics: [brief], ttl: 1s}]")
@@ -187,6 +192,7 @@ func TestStarRelaysKeysAndGapRecordsWithoutALoop(t *testing.T) {
 }
 
 func TestPatternKeepsTheOrderOfAQueueWithoutKeys(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t, "t")
 		s.start("roles=namesrv,broker")

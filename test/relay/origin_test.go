@@ -46,6 +46,7 @@ var hops = map[string]hop{
 }
 
 func TestOriginPassesTwoRelays(t *testing.T) {
+	fixture.Slow(t)
 	for name, hop := range hops {
 		t.Run(name, func(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
@@ -76,6 +77,7 @@ func TestOriginPassesTwoRelays(t *testing.T) {
 }
 
 func TestJetStreamKeepsEqualMessagesOfTwoOrigins(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		toJetStream, js := s.jetStream()

@@ -66,6 +66,7 @@ func keyed(key int) *client.Message {
 }
 
 func TestAKeyWaitsForABrokerThatIsAway(t *testing.T) {
+	fixture.Slow(t)
 	withSecondGroup(t, func(t *testing.T, c *cluster, b *secondGroup) {
 		c.createTopic(brokerA, brokerB)
 		early, homes := c.producer(client.ProducerOptions{}), make([]client.Queue, keys)
@@ -111,6 +112,7 @@ func TestAKeyWaitsForABrokerThatIsAway(t *testing.T) {
 }
 
 func TestNoSendCreatesTheTopicOfABrokerThatIsAway(t *testing.T) {
+	fixture.Slow(t)
 	withSecondGroup(t, func(t *testing.T, c *cluster, b *secondGroup) {
 		sendByTemplate := func() error { // as Apache's clients do
 			h := &protocol.SendMessageRequestV2{ProducerGroup: []byte("g"), Topic: []byte(topic), DefaultTopic: []byte(client.DefaultTopic), DefaultTopicQueueNums: 4}
@@ -147,6 +149,7 @@ func TestNoSendCreatesTheTopicOfABrokerThatIsAway(t *testing.T) {
 }
 
 func TestRunningSendersLeaveTheOnlyBrokerOnceItIsRetired(t *testing.T) {
+	fixture.Slow(t)
 	withSecondGroup(t, func(t *testing.T, c *cluster, b *secondGroup) {
 		c.createTopic(brokerB)
 		s, p := c.startSite(nil), c.producer(client.ProducerOptions{})
@@ -168,6 +171,7 @@ func TestRunningSendersLeaveTheOnlyBrokerOnceItIsRetired(t *testing.T) {
 }
 
 func TestForwardedKeysWaitForABrokerThatIsAway(t *testing.T) {
+	fixture.Slow(t)
 	withSecondGroup(t, func(t *testing.T, c *cluster, b *secondGroup) {
 		c.createTopic(brokerA, brokerB)
 		s := c.startSite(nil)
@@ -198,6 +202,7 @@ func TestForwardedKeysWaitForABrokerThatIsAway(t *testing.T) {
 }
 
 func TestForwardingWithoutKeysLeavesABrokerThatIsAway(t *testing.T) {
+	fixture.Slow(t)
 	withSecondGroup(t, func(t *testing.T, c *cluster, b *secondGroup) {
 		c.createTopic(brokerA, brokerB)
 		s := c.startSite(nil)

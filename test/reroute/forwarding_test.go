@@ -101,6 +101,7 @@ func (c *cluster) wantForwarded(s *site) {
 }
 
 func TestLanesResumeAtTheNewMaster(t *testing.T) {
+	fixture.Slow(t)
 	for _, outage := range []time.Duration{0, 90 * time.Second} {
 		t.Run(outage.String(), func(t *testing.T) {
 			eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
@@ -121,6 +122,7 @@ func TestLanesResumeAtTheNewMaster(t *testing.T) {
 
 // The old master stores a request and falls silent before its response.
 func TestUnacknowledgedMessagesArriveOnce(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		s := c.startSite(nil)
@@ -138,6 +140,7 @@ func TestUnacknowledgedMessagesArriveOnce(t *testing.T) {
 }
 
 func TestLanesStayWithTheirBrokerDuringItsFailOver(t *testing.T) {
+	fixture.Slow(t)
 	eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
 		c.startBroker("broker-b", t.TempDir(), 2, 10920, 1)
 		c.createTopic(address(0, 10910), address(2, 10920))
@@ -168,6 +171,7 @@ func (c *cluster) startDownlink() <-chan string {
 }
 
 func TestDownlinksResumeAtTheNewMaster(t *testing.T) {
+	fixture.Slow(t)
 	eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
 		got := c.startDownlink()
 		f.apply(c)
@@ -183,6 +187,7 @@ func TestDownlinksResumeAtTheNewMaster(t *testing.T) {
 
 // An idle sidecar does not watch the name servers, so only a missing ping shows a silent master.
 func TestIdleDownlinksResumeAtTheNewMaster(t *testing.T) {
+	fixture.Slow(t)
 	eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
 		got := c.startDownlink()
 		time.Sleep(10 * time.Minute)
@@ -200,6 +205,7 @@ func TestIdleDownlinksResumeAtTheNewMaster(t *testing.T) {
 }
 
 func TestAnIdleSidecarSendsToTheNewMasterAtOnce(t *testing.T) {
+	fixture.Slow(t)
 	eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
 		c.createTopic(address(0, 10910))
 		s := c.startSite(nil)
@@ -213,6 +219,7 @@ func TestAnIdleSidecarSendsToTheNewMasterAtOnce(t *testing.T) {
 }
 
 func TestADeadLinkIsRarelyDialled(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		s := c.startSite(nil)

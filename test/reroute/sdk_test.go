@@ -40,6 +40,7 @@ var rollsBack = client.CheckFunc(func(context.Context, *client.Message) client.T
 
 // Each sender begins once while the broker has no master, with a known topic and with one that does not exist yet.
 func TestSendsDuringAFailOverSucceed(t *testing.T) {
+	fixture.Slow(t)
 	eachFailOver(t, func(t *testing.T, c *cluster, f fault) {
 		c.send("creates the topic")
 		results := map[string]chan error{}
@@ -67,6 +68,7 @@ func TestSendsDuringAFailOverSucceed(t *testing.T) {
 
 // Both ports of an edge pair are closed during a fail-over, so no response has told these clients that it is a pair.
 func TestAFirstSendDuringAFailOverSucceeds(t *testing.T) {
+	fixture.Slow(t)
 	eachFailOver(t, func(t *testing.T, c *cluster, f fault) {
 		c.send("creates the topic")
 		results := map[string]chan error{}
@@ -96,6 +98,7 @@ func TestAFirstSendToASingleClosedPortFailsAtOnce(t *testing.T) {
 }
 
 func TestAnIdleProducerFollows(t *testing.T) {
+	fixture.Slow(t)
 	eachFailOver(t, func(t *testing.T, c *cluster, f fault) {
 		p := c.producer(client.ProducerOptions{})
 		for range 2 {
@@ -132,6 +135,7 @@ func TestSendOutlastsAPortThatClosesConnections(t *testing.T) {
 }
 
 func TestATransactionEndsAtTheNewMaster(t *testing.T) {
+	fixture.Slow(t)
 	eachFailOver(t, func(t *testing.T, c *cluster, f fault) {
 		c.send("creates the topic")
 		p, done := c.producer(client.ProducerOptions{Checker: rollsBack}), make(chan error, 1)
@@ -190,6 +194,7 @@ func (c *cluster) consume() map[string]chan string {
 }
 
 func TestWaitingConsumersFollow(t *testing.T) {
+	fixture.Slow(t)
 	eachFailOver(t, func(t *testing.T, c *cluster, f fault) {
 		c.send("creates the topic")
 		got := c.consume()
@@ -214,6 +219,7 @@ func TestWaitingConsumersFollow(t *testing.T) {
 }
 
 func TestAnAcknowledgementWaitsForTheNewMaster(t *testing.T) {
+	fixture.Slow(t)
 	eachFailOver(t, func(t *testing.T, c *cluster, f fault) {
 		c.send("popped")
 		o := client.PopOptions{Group: "pop", Subscriptions: []client.Subscription{{Topic: topic}}, FromWhere: client.FromFirst}
@@ -230,6 +236,7 @@ func TestAnAcknowledgementWaitsForTheNewMaster(t *testing.T) {
 
 // The old master and the name server beside it are cut off from the other servers, but not from the client.
 func TestAStaleNameServerDoesNotLeadBack(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		c.send("creates the topic")
@@ -259,6 +266,7 @@ func TestAStaleNameServerDoesNotLeadBack(t *testing.T) {
 }
 
 func TestAKeyKeepsItsQueueWhileAnotherBrokerIsWritable(t *testing.T) {
+	fixture.Slow(t)
 	eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
 		c.startBroker("broker-b", t.TempDir(), 2, 10920, 1)
 		p, queues := c.producer(client.ProducerOptions{}), map[string]client.Queue{}
@@ -283,6 +291,7 @@ func TestAKeyKeepsItsQueueWhileAnotherBrokerIsWritable(t *testing.T) {
 }
 
 func TestAHealthyClusterIsNotPolled(t *testing.T) {
+	fixture.Slow(t)
 	for name, start := range map[string]func(*testing.T) *cluster{"core": newCore, "edge": newEdgePair} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {

@@ -31,6 +31,7 @@ func (c *cluster) wantMaster(addr string, servers ...int) {
 }
 
 func TestLiveNameServersListTheNewMasterAtOnce(t *testing.T) {
+	fixture.Slow(t)
 	eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
 		c.failOver(f)
 		c.wantMaster(address(1, 10910), 1, 2)
@@ -38,6 +39,7 @@ func TestLiveNameServersListTheNewMasterAtOnce(t *testing.T) {
 }
 
 func TestADeposedMasterStaysOutOfTheRoute(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		c := newCore(t)
 		c.failOver(faults[0])

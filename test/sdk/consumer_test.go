@@ -13,6 +13,7 @@ import (
 
 // Requested and usual delays alternate, so that neither can inherit the other's properties.
 func TestRetryAfterIsExactAtSluice(t *testing.T) {
+	fixture.Slow(t)
 	for name, start := range map[string]func(*testing.T, *memnet.Network) Target{"broker": startBroker, "sidecar": startSidecar} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {

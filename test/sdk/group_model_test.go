@@ -39,6 +39,7 @@ var (
 // TestGroupsSurviveRandomFaults checks that every group consumes or dead-letters every message, and that the
 // orderly group does so in order, one call at a time. The seed fixes the faults, but not the scheduling.
 func TestGroupsSurviveRandomFaults(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range *modelSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {

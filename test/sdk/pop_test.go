@@ -137,6 +137,7 @@ func (e *popEnv) wantNothing(p *client.PopConsumer, d time.Duration) {
 }
 
 func TestPopAcknowledgesFirstAndRetriedDeliveries(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{Namespace: "ns"}, func(e *popEnv) {
 		e.createTopic("ns%t", 1)
 		p := e.consumer(client.PopOptions{InvisibleTime: 10 * time.Second})
@@ -164,6 +165,7 @@ func TestPopAcknowledgesFirstAndRetriedDeliveries(t *testing.T) {
 }
 
 func TestPopReplacesTheReceiptOfAForwardedMessage(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		p := e.consumer(client.PopOptions{InvisibleTime: time.Second})
@@ -178,6 +180,7 @@ func TestPopReplacesTheReceiptOfAForwardedMessage(t *testing.T) {
 }
 
 func TestPopChangeInvisibleTime(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		p := e.consumer(client.PopOptions{InvisibleTime: 10 * time.Second})
@@ -201,6 +204,7 @@ func TestPopChangeInvisibleTime(t *testing.T) {
 }
 
 func TestPopTakesNothingBetweenReceives(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		p := e.consumer(client.PopOptions{InvisibleTime: time.Second})
@@ -220,6 +224,7 @@ func TestPopTakesNothingBetweenReceives(t *testing.T) {
 }
 
 func TestPopServesEveryTopicAndBrokerDuringABacklog(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		e.createTopic("u", 1)
@@ -245,6 +250,7 @@ func TestPopServesEveryTopicAndBrokerDuringABacklog(t *testing.T) {
 }
 
 func TestPopConsumersShareOneQueue(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		ctx, cancel := context.WithTimeout(e.ctx, 2*time.Minute)
@@ -283,6 +289,7 @@ func TestPopConsumersShareOneQueue(t *testing.T) {
 }
 
 func TestPopStartsExactlyAndFindsNewTopicsAndQueues(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		e.send("t", "a", 0, "before")
@@ -301,6 +308,7 @@ func TestPopStartsExactlyAndFindsNewTopicsAndQueues(t *testing.T) {
 }
 
 func TestPopFiltersDecompressesAndRunsHooks(t *testing.T) {
+	fixture.Slow(t)
 	var hooked []string
 	hook := client.Hook{Consume: func(ctx context.Context, ms []*client.Message) (context.Context, func(error)) {
 		return ctx, func(error) { hooked = append(hooked, fmt.Sprint(len(ms), ms[0].Tag(), len(ms[0].Body))) }
@@ -325,6 +333,7 @@ func TestPopFiltersDecompressesAndRunsHooks(t *testing.T) {
 }
 
 func TestPopContinuesWhileABrokerRestarts(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		p := e.consumer(client.PopOptions{InvisibleTime: 2 * time.Minute})
@@ -345,6 +354,7 @@ func TestPopContinuesWhileABrokerRestarts(t *testing.T) {
 }
 
 func TestPopReportsAMissingOrDisabledGroup(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		for _, addr := range popBrokers {
@@ -376,6 +386,7 @@ func TestPopReportsAMissingOrDisabledGroup(t *testing.T) {
 }
 
 func TestClosingEndsReceive(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		for _, closeClient := range []bool{false, true} {
@@ -404,6 +415,7 @@ func TestClosingEndsReceive(t *testing.T) {
 }
 
 func TestPopRejectsBadArguments(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{}, func(e *popEnv) {
 		e.createTopic("t", 1)
 		open := func(o client.PopOptions) error { _, err := e.c.NewPopConsumer(e.ctx, o); return err }

@@ -113,6 +113,7 @@ func (e *restorableEnv) handle(o client.ConsumerOptions, box *inbox) func() erro
 }
 
 func TestConsumersContinueWhereHistoriesDiverge(t *testing.T) {
+	fixture.Slow(t)
 	events := map[string]func(e *restorableEnv, backup string){
 		"restart": func(e *restorableEnv, _ string) { e.startOn(e.dir) },
 		"restore": (*restorableEnv).startOn,
@@ -157,6 +158,7 @@ func TestConsumersContinueWhereHistoriesDiverge(t *testing.T) {
 }
 
 func TestFailedMessageReturnsAfterAWipe(t *testing.T) {
+	fixture.Slow(t)
 	withRestorableBroker(t, func(e *restorableEnv) {
 		e.add("failed")
 		wiped := make(chan struct{})

@@ -188,6 +188,7 @@ func (s *site) sendEach(p *client.Producer, way sender, body string, n int) (dou
 }
 
 func TestRetriesAfterLostResponsesAreStoredOnce(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 2, func(t *testing.T, s *site) {
 		for name, way := range senders {
 			p := s.producer()
@@ -202,6 +203,7 @@ func TestRetriesAfterLostResponsesAreStoredOnce(t *testing.T) {
 }
 
 func TestRetriesAcrossARestartAreStoredOnce(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 2, func(t *testing.T, s *site) {
 		for _, name := range []string{"Send", "SendAsync"} {
 			p, restarted := s.producer(), make(chan struct{})
@@ -227,6 +229,7 @@ func TestRetriesAcrossARestartAreStoredOnce(t *testing.T) {
 }
 
 func TestAMessageThatIsSentTwiceIsStoredTwice(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 2, func(t *testing.T, s *site) {
 		p, m := s.producer(), client.NewMessage("orders", []byte("same"), client.WithID("id"), client.WithOrderingKey("key"))
 		for range 2 {
@@ -239,6 +242,7 @@ func TestAMessageThatIsSentTwiceIsStoredTwice(t *testing.T) {
 }
 
 func TestKeyedMessagesKeepTheirOrderThroughLostResponses(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 2, func(t *testing.T, s *site) {
 		p := s.producer()
 		var want []string
@@ -259,6 +263,7 @@ func TestKeyedMessagesKeepTheirOrderThroughLostResponses(t *testing.T) {
 
 // The one request that meets the hung broker is stored there too when that resumes, and its result says so.
 func TestAHungBrokerFailsNoSend(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 2, func(t *testing.T, s *site) {
 		for name, way := range senders {
 			p := s.producer()
@@ -277,6 +282,7 @@ func TestAHungBrokerFailsNoSend(t *testing.T) {
 }
 
 func TestAKeyWaitsForItsHungBroker(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 2, func(t *testing.T, s *site) {
 		p, m := s.producer(), client.NewMessage("orders", []byte("keyed"), client.WithOrderingKey("key"))
 		first, err := p.Send(t.Context(), m)
@@ -294,6 +300,7 @@ func TestAKeyWaitsForItsHungBroker(t *testing.T) {
 
 // Clients choose a name server at random, so eight of them nearly always try both.
 func TestAnEmptyOrHungNameServerFailsNoSend(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 1, func(t *testing.T, s *site) {
 		for _, state := range []string{"empty", "hung"} {
 			if state == "hung" {
@@ -313,6 +320,7 @@ func TestAnEmptyOrHungNameServerFailsNoSend(t *testing.T) {
 
 // The group gets what is sent after its start, from the healthy broker at once and from the other when it is back.
 func TestAConsumerStartsBesideAHungBroker(t *testing.T) {
+	fixture.Slow(t)
 	for _, orderly := range []bool{false, true} {
 		withSite(t, 2, func(t *testing.T, s *site) {
 			p, got := s.producer(), make(chan string, 100)
@@ -346,6 +354,7 @@ func TestAConsumerStartsBesideAHungBroker(t *testing.T) {
 
 // The group has offsets only at the broker that hangs, so the other's queues were added after its start.
 func TestAGroupThatWasAtAHungBrokerSkipsNothingElsewhere(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 2, func(t *testing.T, s *site) {
 		got := make(chan string, 100)
 		consume := func() *client.Consumer {
@@ -374,6 +383,7 @@ func TestAGroupThatWasAtAHungBrokerSkipsNothingElsewhere(t *testing.T) {
 }
 
 func TestHandlesCarryAnyBrokerName(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, 2, func(t *testing.T, s *site) {
 		p := s.producer()
 		for range 4 {

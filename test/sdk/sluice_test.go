@@ -13,10 +13,12 @@ import (
 const nameServerAddr, sidecarAddr = "127.0.0.1:9876", "127.0.0.1:9800"
 
 func TestBroker(t *testing.T) {
+	fixture.Slow(t)
 	runSuite(t, func(t *testing.T) Target { return startBroker(t, memnet.New()) })
 }
 
 func TestSidecar(t *testing.T) {
+	fixture.Slow(t)
 	runSuite(t, func(t *testing.T) Target {
 		network := memnet.New()
 		startBroker(t, network)
@@ -63,6 +65,7 @@ func startSidecar(t *testing.T, network *memnet.Network) Target {
 
 // TestRepliesCrossTheSidecar: clients of a sidecar get replies from a consumer at its upstream.
 func TestRepliesCrossTheSidecar(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		core := newEnv(t, "Requests", startBroker(t, network))

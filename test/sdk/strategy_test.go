@@ -9,9 +9,11 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/rebalance"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestConfigurationReadsItsQueuesAndTheirRetries(t *testing.T) {
+	fixture.Slow(t)
 	withPopBrokers(t, client.Options{Namespace: "ns"}, func(e *popEnv) {
 		e.createTopic("ns%t", 2)
 		deliveries := make(chan string, 10)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -26,6 +27,7 @@ func all(Unit) bool { return true }
 
 // TestNext compares the log with a sorted list: all units, in order, a few at a time.
 func TestNext(t *testing.T) {
+	fixture.Slow(t)
 	const now = 1_700_000_000_000
 	dir, rng := t.TempDir(), rand.New(rand.NewPCG(1, 2))
 	l := open(t, dir, 0, 0)

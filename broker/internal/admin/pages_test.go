@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 // A client that requests pages, as Java's does, gets every entry, even if the table exceeds a frame and changes meanwhile.
 func TestTablesInPages(t *testing.T) {
+	fixture.Slow(t)
 	for _, entries := range []int{0, 1, PageSize, PageSize + 1, PageSize + 2, 4*PageSize + 1} {
 		table := make(map[string]int, entries)
 		for i := range entries {

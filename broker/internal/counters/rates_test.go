@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // Rates cover the last 10, 60 and 600 seconds, or the time since the start.
@@ -39,6 +41,7 @@ func TestRates(t *testing.T) {
 
 // Apache's tools subtract the totals of the last two midnights.
 func TestDays(t *testing.T) {
+	fixture.Slow(t)
 	synctest.Test(t, func(t *testing.T) { // begins at midnight UTC
 		r := Rates{counters: &Set{}, now: func() time.Time { return time.Now().UTC() }}
 		ctx, stop := context.WithCancel(t.Context())

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/powercut"
 )
 
@@ -74,6 +75,7 @@ func (d *modelDisk) syncDir(dir string) error {
 }
 
 func TestAPowerCutLeavesTheOldOffsetsOrTheNew(t *testing.T) {
+	fixture.Slow(t)
 	d, root := newModelDisk(t)
 	name, rng := filepath.Join("a", "b", "offsets.json"), rand.New(rand.NewPCG(1, 2))
 	before, after := offsets{}, offsets{}

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -110,6 +111,7 @@ var unusable = []struct{ content, cause string }{
 }
 
 func TestAnUnusableFileIsReportedAndKept(t *testing.T) {
+	fixture.Slow(t)
 	path := filepath.Join(t.TempDir(), "offsets.json")
 	check := func(content, cause string) {
 		must(t, os.WriteFile(path, []byte(content), 0o600))

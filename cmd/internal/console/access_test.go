@@ -18,6 +18,7 @@ import (
 const otherHost = "192.0.2.7" // a source address on the in-memory network
 
 func TestWithoutAuthenticationOnlyLoopbackIsServed(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	first := start(t)
 	if url := first.node.ConsoleURL(); url != "http://127.0.0.1:9880/console/" {
@@ -44,6 +45,7 @@ func TestWithoutAuthenticationOnlyLoopbackIsServed(t *testing.T) {
 }
 
 func TestChangesAreProtected(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	v := start(t, "roles=sidecar")
 	const drop, all = api + "dead-letters/drop", `{"all":true}`
@@ -61,6 +63,7 @@ func TestChangesAreProtected(t *testing.T) {
 }
 
 func TestThePasswordListOfTheHTTPInputApplies(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	first := start(t, "roles=sidecar", "sidecar.doors.http.users=[{user: pump, password: pump-secret}]")
 	for _, v := range []visitor{first, first.at(node.Admin)} {
@@ -97,6 +100,7 @@ func (v visitor) addUser(name string, rules ...string) visitor {
 }
 
 func TestUsersAndRules(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	v := start(t, "access.authentication=true", "access.authorization=true", "access.admin={user: root, password: root-secret}")
 	for _, topic := range []string{"open", "secret"} {
@@ -139,6 +143,7 @@ func TestUsersAndRules(t *testing.T) {
 }
 
 func TestStatusWithholdsVariablesAndServersWords(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		o := nodetest.Options(network, t.TempDir(), "admin.listen=0.0.0.0:9880", "sidecar.doors.http.listen=0.0.0.0:9801",

@@ -26,6 +26,7 @@ func startBroker(t *testing.T, settings ...string) visitor {
 }
 
 func TestPagingThroughTenThousandTopics(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	v := startBroker(t)
 	var want, got []string
@@ -59,6 +60,7 @@ func TestPagingThroughTenThousandTopics(t *testing.T) {
 }
 
 func TestBrowsingIsNewestFirstAndChangesNothing(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	v := startBroker(t, "broker.flush=async")
 	var want, got []string
@@ -120,6 +122,7 @@ func TestMessagesAreFilteredByTheirFirstEdge(t *testing.T) {
 }
 
 func TestBodiesAndSearch(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	v := startBroker(t, "broker.store.index=true")
 	packed, err := message.Compress(message.CompressionZlib, []byte(strings.Repeat("€", 1<<20)))
@@ -167,6 +170,7 @@ func TestGroupsAndLag(t *testing.T) {
 }
 
 func TestDeadLettersGapsAndEdges(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	v := start(t, "broker.max_message=4KiB")
 	large := strings.Repeat("x", 5000)
@@ -192,6 +196,7 @@ func TestDeadLettersGapsAndEdges(t *testing.T) {
 }
 
 func TestDropAllSparesDelayedMessages(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	v := start(t, "roles=sidecar")
 	letters, m := v.node.Sidecar().ConsoleSource().Letters, &message.Message{Topic: "demo", Body: []byte("x")}
@@ -206,6 +211,7 @@ func TestDropAllSparesDelayedMessages(t *testing.T) {
 }
 
 func TestRedeliveredDeadLettersAreNotCounted(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	v, topic := startBroker(t), message.DeadLetterTopic("g")
 	v.put(topic, textIn(0, "1"), textIn(0, "2"), textIn(0, "3"))
@@ -218,6 +224,7 @@ func TestRedeliveredDeadLettersAreNotCounted(t *testing.T) {
 }
 
 func TestTheNodeKeepsAQuarterOfAnHourForTheCharts(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		v := start(t)
 		time.Sleep(10 * time.Minute)

@@ -78,6 +78,7 @@ func startShop(t *testing.T, mode fleet.Mode, settings ...string) (root visitor,
 }
 
 func TestCommandsNeedRightsOnTheirTopic(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const list, send, open = api + "commands?id=shop", api + "commands/send?id=shop", `{"body":"open","ttl":"1h"}`
 		root, _, _ := startShop(t, fleet.Off, "sidecar.commands=true")
@@ -96,6 +97,7 @@ func TestCommandsNeedRightsOnTheirTopic(t *testing.T) {
 }
 
 func TestCallsOfAnEdgeNeedRightsAndTheOwnSite(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		root, edge, _ := startShop(t, fleet.Manage)
 		root.expect(livePath, "", http.StatusOK, `"status":"degraded"`, `"name":"core"`, `"dead_letters":{"total":2,`, `"message_id"`, `"may_manage":true`)
@@ -133,6 +135,7 @@ func TestCallsOfAnEdgeNeedRightsAndTheOwnSite(t *testing.T) {
 }
 
 func TestAnEdgeSaysWhatItDoesNotAllow(t *testing.T) {
+	fixture.Slow(t)
 	for mode, status := range map[fleet.Mode]int{fleet.Off: http.StatusBadGateway, fleet.Read: http.StatusOK} {
 		fixture.Bubble(t, func(t *testing.T) {
 			root, _, _ := startShop(t, mode)
@@ -143,6 +146,7 @@ func TestAnEdgeSaysWhatItDoesNotAllow(t *testing.T) {
 }
 
 func TestASilentEdgeDelaysNoOtherPage(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		root, _, uplink := startShop(t, fleet.Manage)
 		uplink.dead.Store(true)
@@ -163,6 +167,7 @@ func TestASilentEdgeDelaysNoOtherPage(t *testing.T) {
 }
 
 func TestRolloutsAreListedWithoutTheirFiles(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		root, _, _ := startShop(t, fleet.Manage)
 		for _, text := range []string{"log: {level: info}", "sidecar: {upstreams: {absent: {rate: 1MiB}}}"} {

@@ -10,6 +10,7 @@ import (
 )
 
 func TestFailedCallSaysWhetherTheEdgeIsOffline(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		root, _, uplink := startShop(t, fleet.Off)
 		if _, body := root.expect(livePath, "", http.StatusBadGateway); bytes.Contains(body, []byte(`"offline"`)) {

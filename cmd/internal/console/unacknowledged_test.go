@@ -13,6 +13,7 @@ import (
 )
 
 func TestConsoleAndMetricsShowUnacknowledgedMessages(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct {
 		store, prefix string
 		namesrv, http node.ListenerName

@@ -30,6 +30,7 @@ func (s *stream) wantError(text string) {
 }
 
 func TestUsersAndRulesApply(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerA, brokerB)
 		c.addAlice("[]", brokerA)
@@ -67,6 +68,7 @@ func TestUsersAndRulesApply(t *testing.T) {
 }
 
 func TestEveryBrokerSeesTheAddressOfATLSClient(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		cert, key := fixture.NamedCertificate(t, "core.example")
 		pem, err := os.ReadFile(cert)

@@ -5,10 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 func TestSilentGroupHoldsUpNoOther(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerA, brokerB)
 		s := c.open(hostA + events + "?group=g").want()

@@ -7,10 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 func TestEventsNameTheirEdge(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerB)
 		c.start(t.TempDir(), "roles=sidecar", "sidecar.edge_id=shop-1", "sidecar.inputs.http.listen=127.0.0.1:8000", "sidecar.inputs.rocketmq.listen=",
@@ -26,6 +28,7 @@ func TestEventsNameTheirEdge(t *testing.T) {
 }
 
 func TestEveryIDContinuesAtTheOtherHost(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 2, brokerA, brokerB)
 		var batch string
@@ -60,6 +63,7 @@ func TestEveryIDContinuesAtTheOtherHost(t *testing.T) {
 }
 
 func TestStreamOutlastsChangesOfGroups(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerA)
 		c.post(hostA+messages, "old").want(http.StatusOK)
@@ -82,6 +86,7 @@ func TestStreamOutlastsChangesOfGroups(t *testing.T) {
 }
 
 func TestGroupContinuesFromItsCommits(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerA, brokerB)
 		c.sendTo("broker-a", "a0")
@@ -126,6 +131,7 @@ func TestResetMovesAStreamAndOutranksOlderIDs(t *testing.T) {
 }
 
 func TestIDOfALostHistorySkipsNothing(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerB)
 		c.post(hostA+messages+"?split=lines", "old0\nold1").want(http.StatusOK)

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -40,6 +41,7 @@ func (c rewordingConn) Read(p []byte) (int, error) {
 
 // The trial of an overlay decides by these reasons whether to roll back at once.
 func TestRewordedDenialReachesTheVitalsOfAnEdge(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("private", 1, brokerA)
 		c.createTopic("secrets", 1, brokerA)

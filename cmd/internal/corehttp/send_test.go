@@ -6,10 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/web"
 )
 
 func TestKeyIsStoredOnceWhicheverHostsAndGroupsThereAre(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		first := map[string]web.Receipt{}
 		repeat := func(host, key string) {
@@ -60,6 +62,7 @@ func TestKeyIsStoredOnceWhicheverHostsAndGroupsThereAre(t *testing.T) {
 }
 
 func TestOnlyUnorderedMessagesAvoidAGroupThatIsAway(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerA, brokerB)
 		c.sendTo("broker-b", "before") // the host has its route
@@ -73,6 +76,7 @@ func TestOnlyUnorderedMessagesAvoidAGroupThatIsAway(t *testing.T) {
 }
 
 func TestBatchKeepsItsKeysAndIsRepeatedAcrossGroups(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerA, brokerB)
 		const batch = `{"body":"a0","ordering_key":"0"}
@@ -125,6 +129,7 @@ func TestCommandsShareTheFirstQueue(t *testing.T) {
 }
 
 func TestRejectionsNameTheirCause(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.b.Stop()
 		c.createTopic("t", 1, brokerA)

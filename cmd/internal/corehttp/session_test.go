@@ -5,9 +5,12 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestConnectionsToBrokersAreSharedBoundedAndClosed(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 4, brokerB)
 		before := c.network.toB.Load()

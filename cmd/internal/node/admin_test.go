@@ -76,6 +76,7 @@ func storeMessage(ctx context.Context, c *client.Client, addr, topic string) err
 }
 
 func TestAdminListenerServesEveryRole(t *testing.T) {
+	fixture.Slow(t)
 	for roles, metric := range map[string]string{
 		"namesrv": "sluice_namesrv_brokers 0", "broker": "sluice_broker_spool_writable 1", "sidecar": "sluice_spool_writable 1",
 		"sidecar,broker,namesrv": "sluice_namesrv_brokers 1",
@@ -187,6 +188,7 @@ func TestProbesDuringRecoveryAndWithAHungBrokerDisk(t *testing.T) {
 }
 
 func TestReplicaProbe(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	for _, store := range []string{"broker", "sidecar"} {
 		network := memnet.New()
@@ -210,6 +212,7 @@ func TestReplicaProbe(t *testing.T) {
 }
 
 func TestBrokerMetricsAreBounded(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const names = brokerstats.Top + 20
 		admin := adminClient{t: t, network: memnet.New(), addr: adminAddr}

@@ -69,6 +69,7 @@ func wantCommandInStatus(t *testing.T, edge *nodetest.Node, host fleet.RefusedHo
 }
 
 func TestHostWithAnExpiredTokenIsListedAndAdmitted(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -97,6 +98,7 @@ func TestHostWithAnExpiredTokenIsListedAndAdmitted(t *testing.T) {
 }
 
 func TestDamagedTokenIsNotListed(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
@@ -109,6 +111,7 @@ func TestDamagedTokenIsNotListed(t *testing.T) {
 }
 
 func TestRevokedEdgeIsAdmittedWhileItRuns(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -132,6 +135,7 @@ func TestRevokedEdgeIsAdmittedWhileItRuns(t *testing.T) {
 }
 
 func TestAdmittedCloneRestartsUnderItsOwnID(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -174,6 +178,7 @@ func TestAdmittedCloneRestartsUnderItsOwnID(t *testing.T) {
 }
 
 func TestEntryOfACloneEndsWhenItIsAlone(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -193,6 +198,7 @@ func TestEntryOfACloneEndsWhenItIsAlone(t *testing.T) {
 }
 
 func TestRescueLeavesTheReplacementAlone(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		fromBackup, newToken bool
 		early                []string // the replacement sends these before the rescue
@@ -258,6 +264,7 @@ func TestRescueLeavesTheReplacementAlone(t *testing.T) {
 }
 
 func TestBackupFromBeforeAnAdmissionKeepsItsID(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		s.runCore()
@@ -280,6 +287,7 @@ func TestBackupFromBeforeAnAdmissionKeepsItsID(t *testing.T) {
 }
 
 func TestSecondHostOfATokenForOneIDIsAClone(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		m := newMountPoint(t, "a", 2)
 		post(t, m.network, m.runEdge(t.TempDir(), m.token), "second")
@@ -291,6 +299,7 @@ func TestSecondHostOfATokenForOneIDIsAClone(t *testing.T) {
 }
 
 func TestListShowsNoOutageAfterAnAdmission(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		token := s.token("a")
@@ -309,6 +318,7 @@ func TestListShowsNoOutageAfterAnAdmission(t *testing.T) {
 }
 
 func TestListShowsSoonThatADownlinkHasFollowedItsUpstream(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		edge := s.runEdge(t.TempDir(), s.token("a"))

@@ -114,6 +114,7 @@ func padded(first, n int) (bodies, numbers []string) {
 }
 
 func TestReloadGivesABrokerItsFirstRoute(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		core := newRoutingCore(t).start("")
 		edge := nodetest.Start(t, core.network, t.TempDir(), "roles=sidecar", "sidecar.edge_id=shop-1")
@@ -171,6 +172,7 @@ func TestBrokersRouteDoesNotDelayAMessageAgain(t *testing.T) {
 }
 
 func TestBrokerKeepsAndReplaysDeadLetters(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		core := newRoutingCore(t)
 		large := fmt.Sprintf("%-50000s", "large")
@@ -190,6 +192,7 @@ func TestBrokerKeepsAndReplaysDeadLetters(t *testing.T) {
 }
 
 func TestAgeSparesWhatABrokersRouteHasNotSent(t *testing.T) {
+	fixture.Slow(t)
 	for name, age := range map[string]string{"store": "broker.store.max_age=1m", "topic": "broker.store.topic_max_age=[{topics: [demo], max_age: 1m}]"} {
 		t.Run(name, func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {
@@ -220,6 +223,7 @@ func TestAgeSparesWhatABrokersRouteHasNotSent(t *testing.T) {
 }
 
 func TestFullBrokerWarnsOfABacklogAndReportsItsLoss(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		core := newRoutingCore(t, "broker.store.segment=128KiB", "broker.store.max_bytes=384KiB", "broker.max_message=16KiB", "broker.auto_create_topic=false")
 		core.kafka.Stop()
@@ -281,6 +285,7 @@ func TestDeletedTopicLeavesAGapAtABrokersRoute(t *testing.T) {
 }
 
 func TestCoresThatRouteToEachOtherComeToRest(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const otherNamesrv = "127.0.0.1:19876"
 		core := newRoutingCore(t)
@@ -295,6 +300,7 @@ func TestCoresThatRouteToEachOtherComeToRest(t *testing.T) {
 }
 
 func TestBrokersRoutesDeliverOnceThroughRoleChanges(t *testing.T) {
+	fixture.Slow(t)
 	for name, way := range switches {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -19,6 +19,7 @@ import (
 var recordsDeletion = regexp.MustCompile(`/broker/(checkpoint|spare|streams\.json|cursors\.)`)
 
 func TestPowerCutLeavesEachMessageOfABrokersRouteOrItsGap(t *testing.T) {
+	fixture.Slow(t)
 	small := []string{"broker.store.segment=128KiB", "broker.store.max_bytes=384KiB", "broker.max_message=16KiB"}
 	bodies, numbers := padded(0, 190)
 	var images []string

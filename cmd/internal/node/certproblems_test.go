@@ -92,6 +92,7 @@ func TestClientCAFollowsItsFile(t *testing.T) {
 }
 
 func TestAnUpstreamsFilesShowInStatusWhileTheyAreConfigured(t *testing.T) {
+	fixture.Slow(t)
 	for _, expiring := range []string{"ca", "client"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			ends := map[string]time.Duration{"ca": year, "client": year, expiring: time.Hour}
@@ -114,6 +115,7 @@ func TestAnUpstreamsFilesShowInStatusWhileTheyAreConfigured(t *testing.T) {
 }
 
 func TestASidecarWithAWrongClockSpools(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, ca := memnet.New(), fixture.Issue(t, nil, dated("ca", time.Hour, year))
 		files := fixture.Issue(t, &ca, dated("host", time.Hour, year))

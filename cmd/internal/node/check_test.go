@@ -72,6 +72,7 @@ func pathKeys(section reflect.Type, prefix string) (keys []string) {
 
 // TestCheckCoversEveryPath finds its keys in the configuration's type, so it fails for a new one that Check ignores.
 func TestCheckCoversEveryPath(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	fixture.WriteFile(t, filepath.Join(dir, "file"), "")
@@ -115,6 +116,7 @@ func TestCheckCoversEveryPath(t *testing.T) {
 }
 
 func TestCheckAgreesWithOpen(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -27,6 +27,7 @@ func (n *dialCounter) Dial(ctx context.Context, address string) (net.Conn, error
 }
 
 func TestTunnelsToTheGatewaysOwnServersNeedNoSocket(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		network := &dialCounter{Network: s.network}
@@ -46,6 +47,7 @@ func TestTunnelsToTheGatewaysOwnServersNeedNoSocket(t *testing.T) {
 }
 
 func TestACoreSaysThatItRefusesConnections(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		core := nodetest.Start(t, network, t.TempDir(), "roles=namesrv", adminListen)

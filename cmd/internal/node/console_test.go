@@ -11,11 +11,13 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sockets/socketstest"
 )
 
 func TestConsoleFollowsARoleChange(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	p := newPair(t, memnet.New(), "sidecar").start()
 	p.master.post("demo", "hello")
@@ -40,6 +42,7 @@ func TestConsoleFollowsARoleChange(t *testing.T) {
 }
 
 func TestConsoleOfABrokerSlave(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	p := newPair(t, network, "broker", "admin.listen=127.0.0.1:0").start()

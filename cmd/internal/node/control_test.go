@@ -12,6 +12,7 @@ import (
 )
 
 func TestRoleChangeInterruptsAStalledControlCall(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		p := newPair(t, network, "sidecar").start()

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -39,6 +40,7 @@ func TestControllerRunsAlone(t *testing.T) {
 }
 
 func TestFailedOpenOfAControllerReleasesEverything(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network, dir := memnet.New(), t.TempDir()
 	o := nodetest.Options(network, dir, "roles=namesrv,broker,sidecar,controller")

@@ -43,6 +43,7 @@ func backupOf(t *testing.T, dir string) string {
 }
 
 func TestCoreTellsMovesRollbacksAndClonesApart(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, first := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -72,6 +73,7 @@ func TestCoreTellsMovesRollbacksAndClonesApart(t *testing.T) {
 }
 
 func TestSecondCopyWaitsUntilTheFirstIsGone(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -94,6 +96,7 @@ func TestSecondCopyWaitsUntilTheFirstIsGone(t *testing.T) {
 }
 
 func TestOneCopyHoldsAllBrokerGroups(t *testing.T) {
+	fixture.Slow(t)
 	for _, headStart := range []time.Duration{0, 30 * time.Second} {
 		fixture.Bubble(t, func(t *testing.T) {
 			s, dir := newSecuredSite(t), t.TempDir()
@@ -148,6 +151,7 @@ func (s *securedSite) changeAuthority(a *enroll.Authority, err error) {
 }
 
 func TestBackupFromBeforeARotationIsListedOnlyAfterTheRetirement(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -176,6 +180,7 @@ func TestBackupFromBeforeARotationIsListedOnlyAfterTheRetirement(t *testing.T) {
 }
 
 func TestCoreWithARetiredAuthoritySaysSo(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
@@ -196,6 +201,7 @@ func TestCoreWithARetiredAuthoritySaysSo(t *testing.T) {
 }
 
 func TestFailoverOfAPairIsNoRollback(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
@@ -218,6 +224,7 @@ func TestFailoverOfAPairIsNoRollback(t *testing.T) {
 }
 
 func TestSnapshotOfARunIsARollbackOnlyIfItLacksMessages(t *testing.T) {
+	fixture.Slow(t)
 	for _, findings := range []string{"", "rolled-back"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			s, dir := newSecuredSite(t), t.TempDir()

@@ -42,6 +42,7 @@ func (m *member) startWith(settings ...string) {
 const noCluster = "cluster={members: [], witness: '', self: ''}"
 
 func TestDeclaredCoreFormsAroundAnExistingStore(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		hosts := declaredHosts(t, network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020")
@@ -78,6 +79,7 @@ func TestDeclaredCoreFormsAroundAnExistingStore(t *testing.T) {
 }
 
 func TestDeclaredPairContinuesASidecarWithoutDuplicates(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, coreDir := memnet.New(), t.TempDir()
 		core := nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
@@ -102,6 +104,7 @@ func TestDeclaredPairContinuesASidecarWithoutDuplicates(t *testing.T) {
 }
 
 func TestGroupMovesToTheDeclarationHostByHost(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		var hosts []*member

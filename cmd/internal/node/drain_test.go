@@ -22,6 +22,7 @@ const (
 )
 
 func TestDrainOutlastsAnOutageAndItsBackoff(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		edge := nodetest.Start(t, network, t.TempDir(), "roles=sidecar", drainOnStop, upstreamKey+"backoff.min=1h", upstreamKey+"backoff.max=1h")
@@ -38,6 +39,7 @@ func TestDrainOutlastsAnOutageAndItsBackoff(t *testing.T) {
 }
 
 func TestDrainEndsAtItsLimitAndKeepsTheBacklog(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
 		edge := nodetest.Start(t, network, dir, "roles=sidecar", drainOnStop)
@@ -55,6 +57,7 @@ func TestDrainEndsAtItsLimitAndKeepsTheBacklog(t *testing.T) {
 
 // With flush: async, a message is acknowledged before it is in a queue.
 func TestDrainReachesABrokerInTheSameProcess(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
 		all := nodetest.Start(t, network, dir, drainOnStop, "sidecar.flush=async")
@@ -67,6 +70,7 @@ func TestDrainReachesABrokerInTheSameProcess(t *testing.T) {
 }
 
 func TestOnlyAMasterDrains(t *testing.T) {
+	fixture.Slow(t)
 	p := newPair(t, memnet.New(), "sidecar", "sidecar.drain_on_stop=1h").start()
 	p.slave.Stop()
 	if log := p.slave.Log.String(); strings.Contains(log, "draining") {
@@ -104,6 +108,7 @@ func TestDrainExtendsSystemdsTimeoutAndEndsAtASecondSignal(t *testing.T) {
 }
 
 func TestDrainEndsWhenTheMasterIsReplaced(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	p := newPair(t, memnet.New(), "sidecar")
 	p.master.set("sidecar.drain_on_stop=1h")

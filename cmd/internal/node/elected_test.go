@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
@@ -76,6 +77,7 @@ func (m *member) awaitControl(path string, texts ...string) {
 }
 
 func TestBrokerGroupElectsFailsOverAndHandsOver(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv")
@@ -117,6 +119,7 @@ func TestBrokerGroupElectsFailsOverAndHandsOver(t *testing.T) {
 }
 
 func TestSidecarPairWithAWitness(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	a, b, witness := newVoter(t, network, "sidecar", 1), newVoter(t, network, "sidecar", 2), newVoter(t, network, "", 3)

@@ -81,6 +81,7 @@ func (m *mountPoint) reportsUntilDismissed(code, cause string) {
 }
 
 func TestEmptyStartOfAKnownHostIsReported(t *testing.T) {
+	fixture.Slow(t)
 	for _, id := range []string{"a", ""} {
 		fixture.Bubble(t, func(t *testing.T) {
 			m := newMountPoint(t, id, 9)
@@ -97,6 +98,7 @@ func TestEmptyStartOfAKnownHostIsReported(t *testing.T) {
 }
 
 func TestEmptyStartWithAUsedTokenIsReported(t *testing.T) {
+	fixture.Slow(t)
 	for _, id := range []string{"a", ""} {
 		fixture.Bubble(t, func(t *testing.T) {
 			m := newMountPoint(t, id, 1)
@@ -112,6 +114,7 @@ func TestEmptyStartWithAUsedTokenIsReported(t *testing.T) {
 }
 
 func TestEmptyStartOfAnotherEdgeIsNotReported(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		m := newMountPoint(t, "", 9)
 		m.edge.Stop()
@@ -131,6 +134,7 @@ func TestEmptyStartOfAnotherEdgeIsNotReported(t *testing.T) {
 }
 
 func TestReturnedDiskIsAdmittedUnderItsID(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		m := newMountPoint(t, "a", 1)
 		m.toggle()

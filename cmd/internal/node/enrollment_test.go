@@ -118,6 +118,7 @@ func cloneOf(t *testing.T, dir string) string {
 }
 
 func TestEdgeSpoolsUntilItCanJoin(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("")
@@ -139,6 +140,7 @@ func TestEdgeSpoolsUntilItCanJoin(t *testing.T) {
 }
 
 func TestEdgeReturnsAfterMonthsAndFollowsRotations(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -197,6 +199,7 @@ func TestOpenTunnelEndsWhenItsCertificateIsDue(t *testing.T) {
 }
 
 func TestRevokedEdgeGetsNothingUntilItJoinsAgain(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -227,6 +230,7 @@ func TestRevokedEdgeGetsNothingUntilItJoinsAgain(t *testing.T) {
 }
 
 func TestCloneOfARunningEdgeNeverTakesItsCommands(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -276,6 +280,7 @@ func (c dyingConn) Write(p []byte) (int, error) {
 }
 
 func TestStartAfterAPowerCutIsNoClone(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		token := s.token("a")
@@ -295,6 +300,7 @@ func TestStartAfterAPowerCutIsNoClone(t *testing.T) {
 }
 
 func TestNewAndRestoredBrokersLearnOfEdges(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
@@ -319,6 +325,7 @@ func TestNewAndRestoredBrokersLearnOfEdges(t *testing.T) {
 }
 
 func TestPasswordsAndOwnCertificatesWorkBesideTheAuthority(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore("gateway.tls.cert="+s.cert, "gateway.tls.key="+s.key)
@@ -335,6 +342,7 @@ func TestPasswordsAndOwnCertificatesWorkBesideTheAuthority(t *testing.T) {
 }
 
 func TestPairFailsOverAfterItsTokenHasExpired(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()
@@ -354,6 +362,7 @@ func TestPairFailsOverAfterItsTokenHasExpired(t *testing.T) {
 }
 
 func TestCoreHostsWithDifferentAuthoritiesSaySo(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		hosts := declaredHosts(t, s.network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020", securedAccess, "gateway.authority="+s.file)
@@ -369,6 +378,7 @@ func TestCoreHostsWithDifferentAuthoritiesSaySo(t *testing.T) {
 }
 
 func TestReplicaWithAnAuthorityNeedsNoGateway(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		hosts := declaredHosts(t, s.network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020", securedAccess, "gateway.authority="+s.file)

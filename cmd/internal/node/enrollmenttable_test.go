@@ -17,6 +17,7 @@ import (
 )
 
 func TestGroupAddedWhileTheFirstIsDown(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		front := []string{"roles=namesrv", securedAccess, "gateway.listen=127.0.0.1:443", "gateway.authority=" + s.file}
@@ -62,6 +63,7 @@ func TestGroupAddedWhileTheFirstIsDown(t *testing.T) {
 }
 
 func TestRunningEdgeGetsTheCommandsOfAnAddedGroup(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const address = "127.0.0.1:11911"
 		s := newSecuredSite(t)
@@ -82,6 +84,7 @@ func TestRunningEdgeGetsTheCommandsOfAnAddedGroup(t *testing.T) {
 }
 
 func TestRestoredCoreRevokesAnEdgeThatItDoesNotKnow(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		s.runCore()

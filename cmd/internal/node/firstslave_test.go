@@ -6,11 +6,13 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 // The master cannot serve without the slave, and the slave has only the name server to find it.
 func TestFirstSlaveFindsAWaitingMaster(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv")

@@ -8,11 +8,13 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 func TestTheListOfEdgesSurvivesARoleChange(t *testing.T) {
+	fixture.Slow(t)
 	for name, way := range switches {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

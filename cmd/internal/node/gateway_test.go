@@ -97,6 +97,7 @@ func awaitReason(t *testing.T, edge *nodetest.Node, want string) {
 }
 
 func TestSendsDownlinksAndReportsPassTheGateway(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		core, atCore := s.startCore(adminListen), connect(t, client.Options{Network: s.network})
@@ -128,6 +129,7 @@ func TestSendsDownlinksAndReportsPassTheGateway(t *testing.T) {
 }
 
 func TestAReplyReturnsThroughTheGateway(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		core, atCore := s.startCore(), connect(t, client.Options{Network: s.network})
@@ -149,6 +151,7 @@ func TestAReplyReturnsThroughTheGateway(t *testing.T) {
 }
 
 func TestGatewaysSurviveTheFailOverOfTheirHost(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		hosts := declaredHosts(t, s.network, "cluster.members=a=127.0.0.1:7000,b=127.0.0.1:7010,c=127.0.0.1:7020")
@@ -178,6 +181,7 @@ func TestAGatewayBesideABrokerNeedsNoCredentialsForARemoteNameServer(t *testing.
 }
 
 func TestMovingAnUpstreamToAGatewayNeitherLosesNorRepeats(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newGatewaySite(t), t.TempDir()
 		s.startCore()
@@ -249,6 +253,7 @@ func addUserAt(t *testing.T, root *client.Client, addr, name, source string) {
 var authorization = []string{"access={authentication: true, authorization: true, admin: {user: root, password: secret}}"}
 
 func TestAccessRulesSeeTheEdgeBehindTheGateway(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
 		core, root := s.startCore(authorization...), signedClient(t, s.network, namesrvAddr, "root", "secret")
@@ -273,6 +278,7 @@ func TestAccessRulesSeeTheEdgeBehindTheGateway(t *testing.T) {
 }
 
 func TestAnIdleEdgeIsQuietThroughTheGateway(t *testing.T) {
+	fixture.Slow(t)
 	wantIdleBytesPerDay(t, 250_000)
 	wantIdleBytesPerDay(t, 800_000, "sidecar.downlinks.orders={upstream: core, from: orders}")
 }

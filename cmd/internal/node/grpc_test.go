@@ -14,10 +14,12 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestGRPCClientsOfBothReplicasFollowAHandOver(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	for store, listener := range map[string]node.ListenerName{"broker": node.BrokerGRPC, "sidecar": node.SidecarGRPC} {
 		t.Run(store, func(t *testing.T) {
@@ -63,6 +65,7 @@ func TestGRPCClientsOfBothReplicasFollowAHandOver(t *testing.T) {
 }
 
 func TestOnlyAConfiguredGRPCPortMustBeFree(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	const address = configs.DefaultGRPCListen
 	network := memnet.New()

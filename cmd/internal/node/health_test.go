@@ -77,6 +77,7 @@ func TestAnIdleEdgeIsOKOnlyWhileItsUpstreamAcceptsIt(t *testing.T) {
 }
 
 func TestARejectedEdgeReportIsAProblem(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		core := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker", withRules)
@@ -98,6 +99,7 @@ func TestARejectedEdgeReportIsAProblem(t *testing.T) {
 }
 
 func TestAnUpstreamNeedsAReachableBroker(t *testing.T) {
+	fixture.Slow(t)
 	for setting, reason := range map[string]string{"roles=namesrv": "no master broker", "broker.advertise=127.0.0.1:9": "broker 127.0.0.1:9"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			network := memnet.New()
@@ -108,6 +110,7 @@ func TestAnUpstreamNeedsAReachableBroker(t *testing.T) {
 }
 
 func TestAnIdleEdgeChecksItsNATSServer(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct{ settings, want, reason string }{
 		{"password: wrong, create_stream: true", "upstream-offline", "uthorization"},
 		{"password: secret, create_stream: false", "upstream-offline", "stream EDGE does not exist"},
@@ -222,6 +225,7 @@ func garble(t *testing.T, path string) {
 }
 
 func TestALostStateFileIsAProblemUntilItIsDismissed(t *testing.T) {
+	fixture.Slow(t)
 	for _, role := range []string{"broker", "sidecar"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			const file = "config/consumerOffset.json"
@@ -242,6 +246,7 @@ func TestALostStateFileIsAProblemUntilItIsDismissed(t *testing.T) {
 }
 
 func TestALostStoreOrNameServerFileIsAProblem(t *testing.T) {
+	fixture.Slow(t)
 	for _, lost := range []string{"broker", "sidecar", "namesrv/access.json"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			network, dir, settings := memnet.New(), t.TempDir(), []string{"roles=namesrv", withRules}
@@ -260,6 +265,7 @@ func TestALostStoreOrNameServerFileIsAProblem(t *testing.T) {
 }
 
 func TestASlaveReportsTheLossesOfItsStore(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	for _, store := range []string{"broker", "sidecar"} {
 		network := memnet.New()

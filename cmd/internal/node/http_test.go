@@ -12,10 +12,12 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestHTTPKeysAndStreamsSurviveAFailOver(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	secured := []string{"access.authentication=true", "access.authorization=true", "access.admin={user: root, password: root-secret}", "http.listen=127.0.0.1:0"}

@@ -11,6 +11,7 @@ import (
 )
 
 func TestHousekeepingOfAnIdleNodeSlowsDown(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		n := nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker,sidecar", shortBackoff)

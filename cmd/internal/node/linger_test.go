@@ -56,6 +56,7 @@ func (c burstConn) Write(p []byte) (int, error) {
 }
 
 func TestATickIsOneWriteEachWay(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const queues = 4
 		network := &burstNetwork{Network: memnet.New()}

@@ -24,6 +24,7 @@ func upstreamOf(edge *nodetest.Node) lanes.UpstreamStatus {
 
 // The name server accepts everything, as Apache's does.
 func TestRejectedLoginsSlowDownUntilAReload(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		cert, key := fixture.Certificate(t)
@@ -54,6 +55,7 @@ func TestRejectedLoginsSlowDownUntilAReload(t *testing.T) {
 }
 
 func TestAnIdleEdgeSlowsDownAfterCertificateErrors(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		cert, key := fixture.Certificate(t)
@@ -68,6 +70,7 @@ func TestAnIdleEdgeSlowsDownAfterCertificateErrors(t *testing.T) {
 }
 
 func TestADownlinkUsesUpTheBudgetAndStopsTheLink(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const budget, messages = 200 << 10, 400
 		network, dir := memnet.New(), t.TempDir()

@@ -35,6 +35,7 @@ func freeAddress(t *testing.T, s listen.Spec) string {
 }
 
 func TestEveryInputListensAtItsReportedAddress(t *testing.T) {
+	fixture.Slow(t)
 	for _, role := range []string{"none", "master"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
@@ -76,6 +77,7 @@ func bindAsSystemd(t *testing.T, s listen.Spec) (*os.File, string) {
 }
 
 func TestSlaveLeavesNothingQueuedAtAnyInput(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	master := offlineSidecar(t, 1, "master")
 	master.start()

@@ -34,6 +34,7 @@ var withoutToken = []string{
 }
 
 func TestJoinedEdgeNeedsNoToken(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir, file := newSecuredSite(t), t.TempDir(), filepath.Join(t.TempDir(), "token")
 		s.runCore()
@@ -83,6 +84,7 @@ func TestEdgeWithoutIdentityAndTokenDoesNotStart(t *testing.T) {
 }
 
 func TestDamagedIdentityIsNoMissingDisk(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s, dir := newSecuredSite(t), t.TempDir()
 		s.runCore()
@@ -110,6 +112,7 @@ func TestDamagedIdentityIsNoMissingDisk(t *testing.T) {
 
 // A reload with a health window reads the edge's problems while it holds the reloader's lock.
 func TestJoinedEdgeReloadsWithAHealthWindow(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSecuredSite(t)
 		s.runCore()

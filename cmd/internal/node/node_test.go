@@ -86,6 +86,7 @@ func expectForwarded(t *testing.T, network *memnet.Network, namesrv string, want
 
 // Together, the partitions contain each of the seven sets of roles.
 func TestEveryPartitionOfRolesForwards(t *testing.T) {
+	fixture.Slow(t)
 	listeners := map[string][]node.ListenerName{
 		"namesrv": {node.Namesrv}, "broker": {node.Broker}, "sidecar": {node.SidecarRocketMQ, node.SidecarHTTP},
 	}
@@ -122,6 +123,7 @@ func TestEveryPartitionOfRolesForwards(t *testing.T) {
 }
 
 func TestEdgeForwardsExactlyOnceAcrossRestarts(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, coreDir, edgeDir := memnet.New(), t.TempDir(), t.TempDir()
 		core := nodetest.Start(t, network, coreDir, "roles=namesrv,broker")
@@ -148,6 +150,7 @@ func TestEdgeForwardsExactlyOnceAcrossRestarts(t *testing.T) {
 }
 
 func TestReloadAppliesAllChangesOrNone(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
@@ -181,6 +184,7 @@ func TestReloadAppliesAllChangesOrNone(t *testing.T) {
 
 // The bubble fails the test if a goroutine is left. A port or a lock that is left fails a later Open.
 func TestFailedOpenReleasesEverything(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, dir := memnet.New(), t.TempDir()
 		o := nodetest.Options(network, dir, "sidecar.inputs.mqtt.listen=127.0.0.1:1883")

@@ -9,6 +9,7 @@ import (
 )
 
 func TestBothHostsOfAPairHaveTheOverlay(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		p.start(upstreamKey+"token="+p.newToken("site", 1).Text(), "sidecar.remote=manage", "reload.window=5s")

@@ -20,6 +20,7 @@ import (
 )
 
 func TestDeposedMasterIsNoCloneAndNoRollback(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		p, site := &securedPair{securedSite: newSecuredSite(t)}, memnet.NewSite(time.Millisecond)
 		ip := netip.MustParseAddr("127.0.0.1")
@@ -65,6 +66,7 @@ func TestDeposedMasterIsNoCloneAndNoRollback(t *testing.T) {
 }
 
 func TestSuccessorIsNoCloneAtABrokerThatStopsWhileItProbes(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		p, site := &securedPair{securedSite: newSecuredSite(t)}, memnet.NewSite(time.Millisecond)
 		ip := netip.MustParseAddr("127.0.0.1")

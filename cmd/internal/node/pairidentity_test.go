@@ -103,6 +103,7 @@ func (p *securedPair) expectSteady() {
 }
 
 func TestPairForwardsAfterBothDisksAreLostInTurn(t *testing.T) {
+	fixture.Slow(t)
 	for _, accident := range []string{"used token", "deleted token", "another token", "restored"} {
 		t.Run(accident, func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {
@@ -146,6 +147,7 @@ func TestPairForwardsAfterBothDisksAreLostInTurn(t *testing.T) {
 }
 
 func TestEmptyHostWithTheDefaultUpstreamRestartsAsJoined(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		token := upstreamKey + "token=" + p.newToken("site", 1).Text()
@@ -182,6 +184,7 @@ func (p *securedPair) outdateBackup(h *member, backup string) {
 }
 
 func TestPairWithoutIdentityWaitsForAJoinOnEitherHost(t *testing.T) {
+	fixture.Slow(t)
 	for _, onSlave := range []bool{false, true} {
 		fixture.Bubble(t, func(t *testing.T) {
 			p := newSecuredPair(t)
@@ -206,6 +209,7 @@ func TestPairWithoutIdentityWaitsForAJoinOnEitherHost(t *testing.T) {
 }
 
 func TestRevokedPairKeepsItsMasterUntilItsSlaveHasJoined(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		token := p.newToken("site", 2)
@@ -228,6 +232,7 @@ func TestRevokedPairKeepsItsMasterUntilItsSlaveHasJoined(t *testing.T) {
 }
 
 func TestPairsSpareEnrollmentDoesNotHoldUpARetirement(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		token := p.newToken("site", 2)
@@ -254,6 +259,7 @@ func TestPairsSpareEnrollmentDoesNotHoldUpARetirement(t *testing.T) {
 }
 
 func TestSidecarStaysJoinedAsPairAndAlone(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		token := upstreamKey + "token=" + p.newToken("", 1).Text()
@@ -275,6 +281,7 @@ func TestSidecarStaysJoinedAsPairAndAlone(t *testing.T) {
 }
 
 func TestHostWithAWrongPasswordGivesWay(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		p := newSecuredPair(t)
 		p.start(upstreamKey+"access_key=admin", upstreamKey+"secret_key=secret")

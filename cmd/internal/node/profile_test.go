@@ -3,10 +3,12 @@ package node_test
 import (
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 )
 
 func TestReloadOfOneReplicaShowsOnBoth(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	p := newPair(t, memnet.New(), "sidecar").start()
 	p.slave.more = "streams: [{name: s, topics: [t], ttl: 1h}],"

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -66,6 +67,7 @@ func bootWithQueuedClient(t *testing.T, m *member, grace time.Duration) (n *node
 }
 
 func TestQueuedClientIsServedAfterTheElectionAtBoot(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	first := offlineSidecar(t, 1, "none")
 	first.start()
@@ -77,6 +79,7 @@ func TestQueuedClientIsServedAfterTheElectionAtBoot(t *testing.T) {
 }
 
 func TestQueuedClientIsRejectedWithoutAnElection(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	_, expect := bootWithQueuedClient(t, offlineSidecar(t, 1, "auto"), 100*time.Millisecond) // a new group needs two replicas
 	expect("503")

@@ -40,6 +40,7 @@ func javaSend(body string) *protocol.Command {
 }
 
 func TestFormerMasterRelaysSendsInOrder(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		nodetest.Start(t, network, t.TempDir(), "roles=namesrv")
@@ -88,6 +89,7 @@ func TestFormerMasterRelaysSendsInOrder(t *testing.T) {
 }
 
 func TestFormerSidecarMasterRelaysUntilRoutesAreRefreshed(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		p := newPair(t, network, "sidecar").start()
@@ -122,6 +124,7 @@ func TestFormerSidecarMasterRelaysUntilRoutesAreRefreshed(t *testing.T) {
 }
 
 func TestRelayedClientHasItsOwnRights(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, secret := memnet.New(), filepath.Join(t.TempDir(), "peer.key")
 		fixture.WriteFile(t, secret, strings.Repeat("s", 32))

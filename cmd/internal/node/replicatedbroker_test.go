@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -84,6 +85,7 @@ func edgeWithBacklog(t *testing.T, bodies ...string) (original, backup string) {
 }
 
 func TestBrokerStateSurvivesARoleChange(t *testing.T) {
+	fixture.Slow(t)
 	for name, way := range switches {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -165,6 +167,7 @@ func TestBrokerStateSurvivesARoleChange(t *testing.T) {
 }
 
 func TestUsersFollowTheMaster(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv")
@@ -205,6 +208,7 @@ func TestUsersFollowTheMaster(t *testing.T) {
 }
 
 func TestMismatchedSettingsStopTheSlave(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct{ store, key, master, slave string }{
 		{"broker", "broker.light_queues", "false", "true"},
 		{"broker", "broker.store.record_crc", "true", "false"},

@@ -21,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar"
@@ -50,6 +51,7 @@ func exchangeMQTT(t *testing.T, m *member, kind byte, packet, want string) {
 }
 
 func TestSidecarStateSurvivesARoleChange(t *testing.T) {
+	fixture.Slow(t)
 	for name, way := range switches {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -117,6 +119,7 @@ func TestSidecarStateSurvivesARoleChange(t *testing.T) {
 }
 
 func TestStandbySidecarServesOnlyStatusAndProbes(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	p := newPair(t, network, "sidecar")
@@ -150,6 +153,7 @@ func TestStandbySidecarServesOnlyStatusAndProbes(t *testing.T) {
 }
 
 func TestSuspendedSidecarRejectsAndLosesNothing(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network, log := memnet.New(), filepath.Join(t.TempDir(), "app.log")
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
@@ -225,6 +229,7 @@ func (c failingConn) Write(p []byte) (int, error) {
 }
 
 func TestUnconfirmedMessageIsNeitherAcknowledgedNorForwarded(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
@@ -258,6 +263,7 @@ func TestUnconfirmedMessageIsNeitherAcknowledgedNorForwarded(t *testing.T) {
 }
 
 func TestReloadEndsWhileSavesWaitForASlave(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
@@ -288,6 +294,7 @@ func TestReloadEndsWhileSavesWaitForASlave(t *testing.T) {
 }
 
 func TestPromotedSidecarHasTheReloadedConfiguration(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")

@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/sockets/socketstest"
@@ -26,6 +27,7 @@ import (
 
 // This test counts for the whole process, so it is not parallel.
 func TestRoleChangesKeepAddressesAndLeakNothing(t *testing.T) {
+	fixture.Slow(t)
 	for _, store := range []string{"broker", "sidecar"} {
 		t.Run(store, func(t *testing.T) {
 			core := nodetest.Start(t, nil, t.TempDir(), "roles=namesrv", "namesrv.listen=127.0.0.1:0").Addr(node.Namesrv)
@@ -80,6 +82,7 @@ func TestRoleChangesKeepAddressesAndLeakNothing(t *testing.T) {
 }
 
 func TestFailedOpenOfAReplicaReleasesEverything(t *testing.T) {
+	fixture.Slow(t)
 	for store, ports := range map[string]map[string]string{
 		"broker":  {"broker.listen": "7001", "broker.replication.listen": "7002"},
 		"sidecar": {"sidecar.inputs.rocketmq.listen": "7001", "sidecar.inputs.http.listen": "7002", "sidecar.inputs.mqtt.listen": "7003", "sidecar.replication.listen": "7004"},
@@ -112,6 +115,7 @@ func TestFailedOpenOfAReplicaReleasesEverything(t *testing.T) {
 
 // Without replication, the name server's directory has the users of this node.
 func TestStoreJoinsAndLeavesReplication(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	p := newPair(t, network, "sidecar")
@@ -142,6 +146,7 @@ func TestStoreJoinsAndLeavesReplication(t *testing.T) {
 }
 
 func TestReplicatedBrokerBesideASidecar(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	p := newPair(t, network, "broker")

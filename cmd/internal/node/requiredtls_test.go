@@ -88,6 +88,7 @@ func acceptsPlainText(t *testing.T, network *memnet.Network, address string) boo
 }
 
 func TestListenersAcceptOnlyCertificatesFromTheClientCA(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, ca := memnet.New(), newAuthority(t, "ca")
 		section := tlsKeys(fixture.Issue(t, ca, x509.Certificate{}), "client_ca: "+ca.Cert)
@@ -125,6 +126,7 @@ func TestListenersAcceptOnlyCertificatesFromTheClientCA(t *testing.T) {
 }
 
 func TestRocketMQPortsRejectPlainTextIfRequired(t *testing.T) {
+	fixture.Slow(t)
 	for _, required := range []bool{false, true} {
 		fixture.Bubble(t, func(t *testing.T) {
 			network, section := memnet.New(), tlsKeys(*newAuthority(t, "own"), fmt.Sprint("required: ", required))
@@ -174,6 +176,7 @@ func TestProbesNeedNoClientCertificate(t *testing.T) {
 
 // The certificate is like a public one: for servers only, without an IP address, and not from the clients' authority.
 func TestANodeReachesItsOwnListeners(t *testing.T) {
+	fixture.Slow(t)
 	for _, listeners := range []string{"namesrv broker", "namesrv", "broker"} {
 		fixture.Bubble(t, func(t *testing.T) {
 			s := newGatewaySite(t)
@@ -198,6 +201,7 @@ func TestANodeReachesItsOwnListeners(t *testing.T) {
 }
 
 func TestABrokerVerifiesNameServersOnOtherHosts(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		ca := newAuthority(t, "ca")
 		issue := func(from *fixture.Issued, addresses []net.IP) fixture.Issued {
@@ -224,6 +228,7 @@ func TestABrokerVerifiesNameServersOnOtherHosts(t *testing.T) {
 }
 
 func TestFormerMastersRelayClientsThatNeedCertificates(t *testing.T) {
+	fixture.Slow(t)
 	for store, listener := range map[string]node.ListenerName{"broker": node.Broker, "sidecar": node.SidecarRocketMQ} {
 		fixture.Bubble(t, func(t *testing.T) {
 			network, ca := memnet.New(), newAuthority(t, "ca")

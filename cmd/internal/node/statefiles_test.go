@@ -14,6 +14,7 @@ import (
 )
 
 func TestVanishedStoreIsAProblemOfItsRoleInASharedDataDirectory(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network, data := memnet.New(), t.TempDir()
 		start := func() (core, edge *nodetest.Node) {

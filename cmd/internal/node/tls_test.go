@@ -36,6 +36,7 @@ func TestTLSFromFiles(t *testing.T) {
 }
 
 func TestTLSFromFilesSavedOnWindows(t *testing.T) {
+	fixture.Slow(t)
 	for _, encoding := range slices.Sorted(maps.Keys(fixture.WindowsEncodings(""))) {
 		t.Run(encoding, func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {
@@ -69,6 +70,7 @@ func TestTLSRefusesWrongFiles(t *testing.T) {
 
 // The node is on real sockets, because the file watch is the subject.
 func TestNewCertificateCountsFromTheNextConnection(t *testing.T) {
+	fixture.Slow(t)
 	cert, key := fixture.Certificate(t)
 	n := nodetest.Start(t, nil, t.TempDir(), "roles=namesrv", "namesrv.listen=127.0.0.1:0", "namesrv.tls.cert="+cert, "namesrv.tls.key="+key)
 	presented := func() *x509.Certificate {

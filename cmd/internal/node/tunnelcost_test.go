@@ -10,6 +10,7 @@ import (
 
 // The body would shrink on its own, but far less than in the tunnel's context.
 func TestASingleReadingIsCompressedByItsTunnel(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		const count = 100
 		s := newGatewaySite(t)

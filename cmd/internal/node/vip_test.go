@@ -44,6 +44,7 @@ func sendAt(t *testing.T, network sockets.Network, address string) error {
 }
 
 func TestSidecarVIPPort(t *testing.T) {
+	fixture.Slow(t)
 	run := func(name string, test func(*testing.T, *memnet.Network)) {
 		t.Run(name, func(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { test(t, memnet.New()) }) })
 	}
@@ -84,6 +85,7 @@ func TestSidecarVIPPort(t *testing.T) {
 }
 
 func TestVIPPortFollowsTheMaster(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		p := newPair(t, network, "sidecar")
@@ -108,6 +110,7 @@ func TestVIPPortFollowsTheMaster(t *testing.T) {
 }
 
 func TestReplicaLeavesThePortBelowToOthers(t *testing.T) {
+	fixture.Slow(t)
 	t.Parallel()
 	network := memnet.New()
 	m := newMember(t, network, "sidecar", 1, "sidecar.inputs.rocketmq.listen=127.0.0.1:9800", "sidecar.replication.listen="+sidecarVIP)
@@ -124,6 +127,7 @@ func TestReplicaLeavesThePortBelowToOthers(t *testing.T) {
 }
 
 func TestInheritedVIPSocket(t *testing.T) {
+	fixture.Slow(t)
 	for _, role := range []string{"none", "master", "slave"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()

@@ -16,6 +16,7 @@ import (
 )
 
 func TestProcessorsFollowTheLoad(t *testing.T) {
+	fixture.Slow(t)
 	if runtime.GOMAXPROCS(0) == 1 || runtime.NumCPU() == 1 || os.Getenv("GOMAXPROCS") != "" {
 		t.Skip("needs the runtime's default of several processors")
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/cluster/election"
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // connectReplica connects one replica to all hosts. The returned function stops it.
@@ -46,6 +47,7 @@ func (b *testbed) awaitWarning(client *election.Client, part string) {
 }
 
 func TestIdleLeaderNoticesAFaultOfItsDiskAndRecovers(t *testing.T) {
+	fixture.Slow(t)
 	for want, begin := range map[string]func(*testing.T, *directory) (end func()){
 		"invalid page": func(t *testing.T, d *directory) func() {
 			var content []byte
@@ -148,6 +150,7 @@ func TestReplacedStateFileIsNotUsed(t *testing.T) {
 
 // The steps are those of Raft, which deletes all but the last snapshotEntries after each snapshot.
 func TestStateFileStopsGrowing(t *testing.T) {
+	fixture.Slow(t)
 	dir := t.TempDir()
 	s := mustOpen(t, dir)
 	for next := uint64(1); next < 30*snapshotEntries; next += snapshotEntries {

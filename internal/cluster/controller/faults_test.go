@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sluicemq/sluice/internal/cluster/election"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // The writes that a faultyDisk can fail.
@@ -99,6 +100,7 @@ func TestFailureToSaveTheTermEndsNoProcess(t *testing.T) {
 }
 
 func TestDeadRaftLeaderIsReplaced(t *testing.T) {
+	fixture.Slow(t)
 	simulateCluster(t, func(b *testbed) {
 		const rounds = 20
 		var total time.Duration
@@ -186,6 +188,7 @@ func TestStopEndsPendingCommitsAndWaitsForNoSilentVoter(t *testing.T) {
 }
 
 func TestVoterCountsAtOnceAfterALongAbsenceAndFillsNoLog(t *testing.T) {
+	fixture.Slow(t)
 	simulateCluster(t, func(b *testbed) {
 		_, followers := b.roles()
 		followers[0].stop()
@@ -203,6 +206,7 @@ func TestVoterCountsAtOnceAfterALongAbsenceAndFillsNoLog(t *testing.T) {
 }
 
 func TestLogIsCompactedAndSnapshotsRestoreTheTable(t *testing.T) {
+	fixture.Slow(t)
 	const groups, versions = 500, 5
 	simulate(t, 3, func(b *testbed) {
 		for _, h := range b.hosts {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/cluster/election"
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // runReplicas connects groups of two replicas to all hosts. The returned function stops them.
@@ -67,6 +68,7 @@ func TestEveryVoterServesReplicasAndOnlyTheLeaderElects(t *testing.T) {
 }
 
 func TestAllReplicasGetInDespiteSilentConnections(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, 1, func(b *testbed) {
 		h := b.hosts[0]
 		h.start()
@@ -92,6 +94,7 @@ func TestAllReplicasGetInDespiteSilentConnections(t *testing.T) {
 }
 
 func TestVoterWithAnotherSecretIsExcluded(t *testing.T) {
+	fixture.Slow(t)
 	simulate(t, 3, func(b *testbed) {
 		for _, h := range b.hosts {
 			h.options.Secrets = [][]byte{[]byte("right")}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // simulateDeclared runs test with three controllers that bootstrap themselves, and have not started.
@@ -90,6 +92,7 @@ func TestWipedVoterAsksALeaderThatDoesNotBootstrap(t *testing.T) {
 }
 
 func TestBootstrapFormsNoSecondCluster(t *testing.T) {
+	fixture.Slow(t)
 	for kept := range 3 {
 		simulateDeclared(t, func(b *testbed) {
 			b.startAll()

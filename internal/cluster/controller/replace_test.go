@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // proveVote checks that the voter counts for the quorum, and that no former one does.
@@ -120,6 +122,7 @@ func TestReplaceAtANewAddress(t *testing.T) {
 }
 
 func TestReplaceCompletesAfterAPartialFailure(t *testing.T) {
+	fixture.Slow(t)
 	for steps := 1; steps <= 3; steps++ {
 		for _, wipedAgain := range []bool{false, true} {
 			simulateCluster(t, func(b *testbed) {

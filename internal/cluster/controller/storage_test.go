@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sluicemq/sluice/internal/cluster/election"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -56,8 +57,8 @@ func contents(t *testing.T, s raft.LogStore, limit uint64) (first, last uint64, 
 	return first, last, all
 }
 
-//test:long
 func TestLogBehavesAsRaftsOwnStore(t *testing.T) {
+	fixture.Slow(t)
 	dir := t.TempDir()
 	s, model := mustOpen(t, dir), raft.NewInmemStore()
 	defer func() { must(t, s.Close()) }()
@@ -162,6 +163,7 @@ func TestIncompleteStateIsRejected(t *testing.T) {
 
 // TestKeysOutOfOrderAreDamage changes each key of the log, in leaf and branch pages, to one that sorts elsewhere.
 func TestKeysOutOfOrderAreDamage(t *testing.T) {
+	fixture.Slow(t)
 	const first, n = 0x5a5a5a5a5a00, 120 // no other bytes of the file look like these keys
 	dir := t.TempDir()
 	s, path := mustOpen(t, dir), filepath.Join(dir, stateFile)

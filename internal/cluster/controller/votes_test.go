@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // copyState returns a copy of the state directory of a stopped host.
@@ -15,6 +17,7 @@ func (h *host) copyState() string {
 }
 
 func TestRestoredVoterUndoesNoEntry(t *testing.T) {
+	fixture.Slow(t)
 	for _, delay := range []time.Duration{0, 2200 * time.Millisecond} {
 		simulateDeclared(t, func(b *testbed) {
 			b.useDirectories()
@@ -54,6 +57,7 @@ func TestStartingVotersElectWithoutOneThatIsDown(t *testing.T) {
 }
 
 func TestCopyOfARunningVoterTakesNoPart(t *testing.T) {
+	fixture.Slow(t)
 	for _, ownAddress := range []bool{false, true} {
 		simulateDeclared(t, func(b *testbed) {
 			b.useDirectories()

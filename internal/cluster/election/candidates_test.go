@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // current describes a replica of the present revision that has no master.
@@ -120,6 +122,7 @@ func TestDecisionsWithQuorumsAndRestores(t *testing.T) {
 
 // Whichever quorum has acknowledged a record, now or later, the winner of an election has it.
 func TestTheWinnerHasWhatAnyQuorumHas(t *testing.T) {
+	fixture.Slow(t)
 	rng := rand.New(rand.NewPCG(2, 2))
 	changes := []func(*Report){sawFence, sawFence, restarted, failing, lacking, stranded, served, func(r *Report) { r.Fenced = false }}
 	elections := 0

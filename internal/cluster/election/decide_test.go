@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func copyOf(id int64) Copy { return Copy{ID: id, Store: fmt.Sprint("store-", id)} }
@@ -127,6 +129,7 @@ func TestDecisions(t *testing.T) {
 
 // Whatever replicas report, a record changes only by an election from its in-sync set, or by its master's proposal.
 func TestOnlyMembersAreElectedAndOnlyTheMasterChangesTheSet(t *testing.T) {
+	fixture.Slow(t)
 	rng := rand.New(rand.NewPCG(1, 1))
 	changes := []func(*Report){
 		leading, served, wiped, failing, longer, proposing(7, 1), proposing(8, 1, 3), proposing(9, 2),

@@ -135,6 +135,7 @@ func TestClosedConnectionElectsAtOnce(t *testing.T) {
 }
 
 func TestCommitsAreBoundedAndNoneIsForgotten(t *testing.T) {
+	fixture.Slow(t)
 	withSite(t, func(s *site) {
 		var masters, slaves []*fake
 		for i := range 2*maxCommits + 1 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 )
 
@@ -26,6 +27,7 @@ func withClocks(t *testing.T, test func(a *arbiter, h []*host, misset func(*host
 }
 
 func TestSlaveWithAWrongClockIsElectedLast(t *testing.T) {
+	fixture.Slow(t)
 	withClocks(t, func(a *arbiter, h []*host, misset func(*host)) {
 		old, slaves := a.settle(h...)
 		misset(slaves[0])
@@ -44,6 +46,7 @@ func TestSlaveWithAWrongClockIsElectedLast(t *testing.T) {
 }
 
 func TestWrongMasterHandsOverToConfirmedSlaves(t *testing.T) {
+	fixture.Slow(t)
 	withClocks(t, func(a *arbiter, h []*host, misset func(*host)) {
 		old, slaves := a.settle(h...)
 		time.Sleep(3 * time.Second)
@@ -64,6 +67,7 @@ func TestWrongMasterHandsOverToConfirmedSlaves(t *testing.T) {
 }
 
 func TestSettingAllClocksKeepsTheMaster(t *testing.T) {
+	fixture.Slow(t)
 	withClocks(t, func(a *arbiter, h []*host, misset func(*host)) {
 		master, slaves := a.settle(h...)
 		term := a.term()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -18,6 +19,7 @@ import (
 const segmentsOfMessages = 280
 
 func TestOneHostsLimitDeletesNothing(t *testing.T) {
+	fixture.Slow(t)
 	for name, shorten := range map[string]func(*spool.Options){
 		"age":  func(o *spool.Options) { o.MaxAge = time.Second },
 		"size": func(o *spool.Options) { o.MaxBytes = 256 << 10 },

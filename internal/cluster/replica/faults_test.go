@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -62,6 +63,7 @@ func (y *history) load(master *host) (stop func()) {
 
 // TestRandomFaults cuts power and links under load, and promotes whichever slave agrees to it.
 func TestRandomFaults(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(*seeds) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			withGroup(t, 2+int(seed%2), 2, func(g *group, h []*host) {
@@ -166,6 +168,7 @@ func (y *history) check(g *group, seen []string) {
 
 // TestPowerCutWhileJoining cuts a replica's power at every few file operations of a truncation and of a seeding.
 func TestPowerCutWhileJoining(t *testing.T) {
+	fixture.Slow(t)
 	for _, wiped := range []bool{false, true} {
 		for at, reached := 0, true; reached; at += 17 {
 			t.Run(fmt.Sprintf("wiped=%t/%d", wiped, at), func(t *testing.T) {

@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func TestMismatchStopsTheSlave(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct {
 		change func(*Options)
 		want   []string
@@ -39,6 +41,7 @@ func TestMismatchStopsTheSlave(t *testing.T) {
 }
 
 func TestSecrets(t *testing.T) {
+	fixture.Slow(t)
 	old, next := []byte(strings.Repeat("o", 32)), []byte(strings.Repeat("n", 32))
 	for name, c := range map[string]struct {
 		master, slave [][]byte
@@ -105,6 +108,7 @@ func TestStrayClientsAreNoSlaves(t *testing.T) {
 }
 
 func TestImpossibleOffsetsDoNotCount(t *testing.T) {
+	fixture.Slow(t)
 	for name, frames := range map[string]func(end int64) []wire.Frame{
 		"join beyond the end":  func(end int64) []wire.Frame { return []wire.Frame{{Type: wire.Join, A: end + 4096}} },
 		"join inside a record": func(end int64) []wire.Frame { return []wire.Frame{{Type: wire.Join, A: end - 7}} },

@@ -6,10 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 func TestSlaveIsNotPromotedWhileTwoOthersMayHaveMore(t *testing.T) {
+	fixture.Slow(t)
 	for name, wiped := range map[string]bool{"master is down": false, "master is back empty": true} {
 		t.Run(name, func(t *testing.T) {
 			withGroup(t, 3, 2, func(g *group, h []*host) {
@@ -74,6 +76,7 @@ func TestSlaveIsNotPromotedWhileAnotherFollowsTheMaster(t *testing.T) {
 }
 
 func TestSlaveThatCannotWriteIsNotPromoted(t *testing.T) {
+	fixture.Slow(t)
 	for _, broken := range []string{"commitlog", ""} {
 		t.Run("files="+broken, func(t *testing.T) {
 			withGroup(t, 2, 1, func(g *group, h []*host) {

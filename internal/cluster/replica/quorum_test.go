@@ -7,10 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 func TestStalledSlaveDelaysNoSendAndSavesBriefly(t *testing.T) {
+	fixture.Slow(t)
 	for _, minInSync := range []int{1, 2} {
 		withElectedGroup(t, 3, minInSync, func(a *arbiter, g *group, h []*host) {
 			g.startAll()
@@ -79,6 +81,7 @@ func (h *host) backUp() (restore func()) {
 }
 
 func TestRestoredMemberWaitsForItsPeer(t *testing.T) {
+	fixture.Slow(t)
 	for name, change := range map[string]func(*host) []string{
 		"messages": func(master *host) []string { return master.sendMany("b", 3) },
 		"state":    func(*host) []string { return nil },
@@ -154,6 +157,7 @@ func TestSlaveThatStoppedWithEverythingIsElected(t *testing.T) {
 }
 
 func TestSlaveIsElectedAfterItsIdleMasterHasStopped(t *testing.T) {
+	fixture.Slow(t)
 	for _, minInSync := range []int{1, 2} {
 		withElectedGroup(t, 2, minInSync, func(a *arbiter, g *group, h []*host) {
 			g.startAll()
@@ -254,6 +258,7 @@ func TestBarrierOfAnIsolatedIdleMasterFails(t *testing.T) {
 }
 
 func TestMasterThatNoSlaveReachesHandsOver(t *testing.T) {
+	fixture.Slow(t)
 	for _, n := range []int{2, 3} {
 		withElectedGroup(t, n, 2, func(a *arbiter, g *group, h []*host) {
 			g.startAll()

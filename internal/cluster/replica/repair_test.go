@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -104,6 +105,7 @@ func TestNewSlaveGetsNoDamage(t *testing.T) {
 }
 
 func TestHolesAreRepairedWhenTheOnlyGoodCopyReturns(t *testing.T) {
+	fixture.Slow(t)
 	withGroup(t, 3, 1, func(g *group, h []*host) {
 		h[0].start()
 		h[1].start()
@@ -183,6 +185,7 @@ func TestDamageEverywhereBecomesALoss(t *testing.T) {
 }
 
 func TestLostSegmentsAreFetchedAgain(t *testing.T) {
+	fixture.Slow(t)
 	for name, lose := range map[string]func(files []string) error{
 		"first":     func(files []string) error { return os.Remove(files[0]) },
 		"middle":    func(files []string) error { return os.Remove(files[1]) },
@@ -234,6 +237,7 @@ func TestRunningMasterThatLosesItsFirstSegmentGetsItBack(t *testing.T) {
 }
 
 func TestLostRetainedRecordsComeWithASeed(t *testing.T) {
+	fixture.Slow(t)
 	withGroup(t, 2, 1, func(g *group, h []*host) {
 		for _, host := range h {
 			host.o.Store.KeepUnread, host.o.Store.MaxBytes = true, 4*64<<10

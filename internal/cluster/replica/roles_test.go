@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
 func TestPlannedSwitchLosesNothing(t *testing.T) {
+	fixture.Slow(t)
 	setRole := func(h *host, role Role) { must(h.g.t, h.configure(func(s *Settings) { s.Role = role })) }
 	switches := map[string]func(old, next *host){
 		"promote":        func(_, next *host) { must(next.g.t, next.Promote(next.g.t.Context(), false)) },
@@ -102,6 +104,7 @@ func TestIsolatedMasterIsFenced(t *testing.T) {
 }
 
 func TestOnlyAnOperatorDiscardsCommittedMessages(t *testing.T) {
+	fixture.Slow(t)
 	withGroup(t, 2, 1, func(g *group, h []*host) {
 		g.startAll()
 		g.awaitInSync(h[0], h[1])
@@ -166,6 +169,7 @@ func TestSlaveWithLessThanAnotherIsNotPromoted(t *testing.T) {
 }
 
 func TestSwitchesWithoutWrites(t *testing.T) {
+	fixture.Slow(t)
 	withGroup(t, 2, 2, func(g *group, h []*host) {
 		g.startAll()
 		g.awaitInSync(h[0], h[1])

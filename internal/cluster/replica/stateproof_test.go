@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // saveProvedTable saves two versions of a table that the manifest lists, and returns the content of its file.
@@ -35,6 +36,7 @@ func (h *host) awaitTable(want string) {
 }
 
 func TestStoppedSlaveNoticesLostState(t *testing.T) {
+	fixture.Slow(t)
 	for name, lose := range map[string]func(path string) error{
 		"deleted":   os.Remove,
 		"emptied":   func(path string) error { return os.Truncate(path, 0) },

@@ -9,11 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 func TestSlavesGetLogAndState(t *testing.T) {
+	fixture.Slow(t)
 	for name, secrets := range map[string][][]byte{"plain": nil, "TLS": {[]byte(strings.Repeat("s", 32))}} {
 		t.Run(name, func(t *testing.T) {
 			withGroup(t, 3, 1, func(g *group, h []*host) {
@@ -144,6 +146,7 @@ func TestAsyncMasterWaitsForNobody(t *testing.T) {
 }
 
 func TestSlaveBehindRetentionIsSeeded(t *testing.T) {
+	fixture.Slow(t)
 	withGroup(t, 2, 1, func(g *group, h []*host) {
 		h[0].o.Store.MaxBytes, h[1].o.Store.MaxBytes = 256<<10, 256<<10
 		g.startAll()

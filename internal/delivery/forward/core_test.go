@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -117,6 +118,7 @@ func (r *receiver) forwardAll(t *testing.T, ms []message.Message) {
 }
 
 func TestCoreKeepsWhatEachCapabilityAllows(t *testing.T) {
+	fixture.Slow(t)
 	const count = 200
 	for _, dedup := range []Dedup{DedupNone, DedupID, DedupCursor} {
 		for seed := range uint64(100) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -42,6 +43,7 @@ func wantTargets(t *testing.T, s *Ledger, track int, route *Queues, want string)
 }
 
 func TestQueueKeepsItsTargetWhileThatExists(t *testing.T) {
+	fixture.Slow(t)
 	for name, steps := range map[string][][2]string{
 		"a broker leaves and returns": {{"a2 b4", "a0 a1 b0 b1 b2 b3"}, {"b4", "b0 b1 b0 b1 b2 b3"}, {"a2 b4", "b0 b1 b0 b1 b2 b3"}},
 		"a broker joins in front":     {{"b2", "b0 b1"}, {"a2 b2", "b0 b1 a0 a1"}},

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -49,6 +50,7 @@ func replaceDir(t *testing.T, dir, with string) {
 }
 
 func TestPowerCutNeverLocksAnEdgeOut(t *testing.T) {
+	fixture.Slow(t)
 	core, root, rng := newFakeCore(t), t.TempDir(), rand.New(rand.NewPCG(1, 2))
 	token := core.token(Claims{})
 	fsys, err := faultfs.New(root)

@@ -74,6 +74,7 @@ func FuzzCompressor(f *testing.F) {
 }
 
 func TestARightGuessAtACredentialIsNoShorterThanAWrongOne(t *testing.T) {
+	fixture.Slow(t)
 	const guess, other = "k7Qw2Zp9Xv4Lm8Rt3Yb6", "H5nJ1cF0sD-gA+eU_oWi"
 	field := func(name string) func(string) *protocol.Command {
 		return func(secret string) *protocol.Command {
@@ -273,6 +274,7 @@ func TestATimeoutWithinAMessageLosesNothing(t *testing.T) {
 }
 
 func TestAnEdgeWithSixTunnelsTakesUnder64KBMoreAtTheGateway(t *testing.T) {
+	fixture.Slow(t)
 	const edges, tunnels = 200, 6
 	heap := func() int64 {
 		var stats runtime.MemStats

@@ -45,8 +45,8 @@ func (s *site) secure() (*Server, *signature.Signer) {
 	return gateway, control.Signer()
 }
 
-//test:long
 func TestStrangersAreBoundedAndCrowdOutNoEdgeAtTheirAddress(t *testing.T) {
+	fixture.Slow(t)
 	type dialer func(*site) (net.Conn, error)
 	port := func(address string) dialer {
 		return func(s *site) (net.Conn, error) { return outside{s.network, s}.Dial(s.t.Context(), address) }

@@ -64,6 +64,7 @@ func goroutinesIn(function string) int {
 }
 
 func TestParkedTunnelsPassEveryFrame(t *testing.T) {
+	fixture.Slow(t)
 	t.Run("pipe", func(t *testing.T) {
 		echoFrames(t, securedURL, func(t *testing.T) *site {
 			s := newCrowdedSite(t, 10)
@@ -113,6 +114,7 @@ func echoFrames(t *testing.T, url string, open func(*testing.T) *site) {
 }
 
 func TestAnIdleTunnelHasOneGoroutineAndEndsWithItsServer(t *testing.T) {
+	fixture.Slow(t)
 	for name, end := range map[string]func(crowdedSite){
 		"idle timeout": func(crowdedSite) { time.Sleep(remoting.DefaultIdleTimeout) },
 		"stop":         func(s crowdedSite) { s.stopBroker() },

@@ -149,6 +149,7 @@ func wantAtOnce(t *testing.T, f func() error) {
 }
 
 func TestEveryGroupHonorsTheTable(t *testing.T) {
+	fixture.Slow(t)
 	for _, accident := range []string{"added", "wiped", "away", "slave"} {
 		t.Run(accident, func(t *testing.T) {
 			tableTest(t, func(t *testing.T, c *tableCluster) {
@@ -306,8 +307,8 @@ func TestReplacementAtAnIsolatedGroupRevokesTheOldHost(t *testing.T) {
 	})
 }
 
-//test:long
 func TestCostOfALargeTable(t *testing.T) {
+	fixture.Slow(t)
 	tableTest(t, func(t *testing.T, c *tableCluster) {
 		names, rows := c.run(nameServerAddr, t.TempDir()), make([]string, 5000)
 		c.run(groupA, t.TempDir())

@@ -41,6 +41,7 @@ func rejectingWorld(t *testing.T) *Link {
 }
 
 func TestRejectedLoginsCostLittle(t *testing.T) {
+	fixture.Slow(t)
 	for _, bytes := range []int{100, 6 << 10, 30 << 10} {
 		fixture.Bubble(t, func(t *testing.T) {
 			l := rejectingWorld(t)

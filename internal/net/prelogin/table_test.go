@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A socket has endless input, and discards its output.
@@ -43,6 +45,7 @@ func logIn(t *testing.T, table *Table, from string, roundTrip time.Duration) boo
 }
 
 func TestAFleetBehindOneAddressGetsInOverSlowLinks(t *testing.T) {
+	fixture.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		table, began := newTable(256), time.Now()
 		var edges sync.WaitGroup

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // eachPair runs test with both ends of a TCP connection, and of a unix connection.
@@ -37,6 +39,7 @@ func must(t *testing.T, err error) {
 }
 
 func TestWriteLargerThanTheSocketBuffersArrivesWhole(t *testing.T) {
+	fixture.Slow(t)
 	eachPair(t, func(t *testing.T, near, far net.Conn) {
 		sent := make([]byte, 16<<20)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(sent)
@@ -54,6 +57,7 @@ func TestWriteLargerThanTheSocketBuffersArrivesWhole(t *testing.T) {
 }
 
 func TestTryWriteIgnoresTheDeadlineAndNeverWaits(t *testing.T) {
+	fixture.Slow(t)
 	eachPair(t, func(t *testing.T, near, far net.Conn) {
 		s, ok := Wrap(near).(interface{ TryWrite([]byte) int })
 		if !ok {

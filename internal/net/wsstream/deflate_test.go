@@ -9,6 +9,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func inflate(blocks []byte) ([]byte, error) {
@@ -17,6 +19,7 @@ func inflate(blocks []byte) ([]byte, error) {
 
 // Some of the streams have an encoder to themselves, and the others take theirs from each other.
 func TestInterleavedStreamsKeepTheirContent(t *testing.T) {
+	fixture.Slow(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	var text []byte
 	for len(text) < 3*Window {

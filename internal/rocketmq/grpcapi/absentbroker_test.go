@@ -8,6 +8,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -18,6 +19,7 @@ func (c *cluster) startBrokerBIn(dir string) *nodetest.Node {
 }
 
 func TestMessageGroupsKeepTheirQueuesWhileABrokerIsAway(t *testing.T) {
+	fixture.Slow(t)
 	for name, create := range map[string]func(*cluster){
 		"plain topic": func(c *cluster) { c.createTopic("t", 1, "", brokerA, brokerB) },
 		"static topic": func(c *cluster) {
@@ -63,6 +65,7 @@ func TestMessageGroupsKeepTheirQueuesWhileABrokerIsAway(t *testing.T) {
 }
 
 func TestTopicKeepsItsQueuesAndTypeWhileItsOnlyBrokerIsAway(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		checkRoute := func() {
 			t.Helper()

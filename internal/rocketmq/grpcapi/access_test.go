@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -37,6 +38,7 @@ func (c *cluster) addAlice(server string, networks ...string) {
 }
 
 func TestUsersAndRulesApply(t *testing.T) {
+	fixture.Slow(t)
 	test := func(t *testing.T, c *cluster) {
 		c.createTopic("t", 1, "FIFO")
 		c.addAlice(c.engine())
@@ -68,6 +70,7 @@ func TestUsersAndRulesApply(t *testing.T) {
 }
 
 func TestUsersOfTheSidecarsInputApply(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		expectStatus(t, c.Send(grpctest.NewMessage("t", "body")).Status, rmqv2.Code_UNAUTHORIZED)
 		expectStatus(t, c.SignIn("meter", "wrong").Send(grpctest.NewMessage("t", "body")).Status, rmqv2.Code_UNAUTHORIZED)
@@ -78,6 +81,7 @@ func TestUsersOfTheSidecarsInputApply(t *testing.T) {
 }
 
 func TestEveryBrokerSeesTheClientsAddress(t *testing.T) {
+	fixture.Slow(t)
 	for name, server := range map[string]string{"this node": brokerA, "another": brokerB} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, c *cluster) {

@@ -6,10 +6,12 @@ import (
 
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 func TestGroupIsOrderedInATopicThatOnlyAnAddedBrokerHas(t *testing.T) {
+	fixture.Slow(t)
 	const added = "127.0.0.1:8082"
 	for _, address := range []string{endpoint, added} {
 		run(t, func(t *testing.T, c *cluster) {
@@ -32,6 +34,7 @@ func TestGroupIsOrderedInATopicThatOnlyAnAddedBrokerHas(t *testing.T) {
 }
 
 func TestGroupIsOrderedAcrossAMoveToAnAddedBroker(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.createGroup("g", true, 3)
 		c.startBrokerB()

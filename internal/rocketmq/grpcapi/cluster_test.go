@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -18,6 +19,7 @@ func receiveAt(broker, topic, group string) *rmqv2.ReceiveMessageRequest {
 }
 
 func TestOneAddressReachesEveryQueue(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.startBrokerB()
 		c.createTopic("t", 2, "NORMAL", brokerA, brokerB)
@@ -47,6 +49,7 @@ func TestOneAddressReachesEveryQueue(t *testing.T) {
 }
 
 func TestStaticTopicsQueueIsFollowedToItsNewLeader(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.startBrokerB()
 		place := func(epoch int64, items ...protocol.LogicQueueMappingItem) {
@@ -77,6 +80,7 @@ func TestStaticTopicsQueueIsFollowedToItsNewLeader(t *testing.T) {
 }
 
 func TestSendsAvoidABrokerThatHasStopped(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		b := c.startBrokerB()
 		c.createTopic("t", 2, "", brokerA, brokerB)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -19,6 +20,7 @@ func pushReceive(topic, group string) *rmqv2.ReceiveMessageRequest {
 }
 
 func TestLongPoll(t *testing.T) {
+	fixture.Slow(t)
 	runOnBoth(t, func(t *testing.T, c *cluster) {
 		request := grpctest.NewReceive("t", "g")
 		request.LongPollingTimeout = durationpb.New(30 * time.Second)
@@ -83,6 +85,7 @@ func TestFilters(t *testing.T) {
 }
 
 func TestRetriesEndAmongTheDeadLetters(t *testing.T) {
+	fixture.Slow(t)
 	for name, fifo := range map[string]bool{"unordered": false, "FIFO": true} {
 		t.Run(name, func(t *testing.T) {
 			runOnBoth(t, func(t *testing.T, c *cluster) {
@@ -108,6 +111,7 @@ func TestRetriesEndAmongTheDeadLetters(t *testing.T) {
 }
 
 func TestReceiptHandles(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		change := func(m *rmqv2.Message, d time.Duration) *rmqv2.Status {
 			var resp rmqv2.ChangeInvisibleDurationResponse
@@ -136,6 +140,7 @@ func TestReceiptHandles(t *testing.T) {
 }
 
 func TestFIFOGroupWaitsForEachDecision(t *testing.T) {
+	fixture.Slow(t)
 	runOnBoth(t, func(t *testing.T, c *cluster) {
 		c.createGroup("g", true, 16)
 		for _, body := range []string{"1", "2", "3"} {
@@ -160,6 +165,7 @@ func TestFIFOGroupWaitsForEachDecision(t *testing.T) {
 }
 
 func TestPushConsumersMessagesStayInvisibleWhileItRuns(t *testing.T) {
+	fixture.Slow(t)
 	for name, fifo := range map[string]bool{"unordered": false, "FIFO": true} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, c *cluster) {

@@ -15,11 +15,13 @@ import (
 
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 func TestMessageKeepsItsProperties(t *testing.T) {
+	fixture.Slow(t)
 	runOnBoth(t, func(t *testing.T, c *cluster) {
 		m := inGroup(grpctest.NewMessage("orders", "body"), "customer-7")
 		p := m.SystemProperties
@@ -62,6 +64,7 @@ func TestRemotingMessagesArrivePlainAndAsValidText(t *testing.T) {
 }
 
 func TestSidecarForwardsWhatItAcceptsOverGRPC(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		var packed bytes.Buffer
 		zip := gzip.NewWriter(&packed)
@@ -124,6 +127,7 @@ func TestBadMessagesAreRejectedWithTheirCause(t *testing.T) {
 }
 
 func TestBatchIsStoredInOneQueue(t *testing.T) {
+	fixture.Slow(t)
 	runOnBoth(t, func(t *testing.T, c *cluster) {
 		batch := []*rmqv2.Message{grpctest.NewMessage("t", "1"), grpctest.NewMessage("t", "2"), grpctest.NewMessage("t", "3")}
 		resp := c.Send(batch...)
@@ -137,6 +141,7 @@ func TestBatchIsStoredInOneQueue(t *testing.T) {
 }
 
 func TestMessageGroupKeepsItsQueueWhenItsFirstMessageCreatesTheTopic(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.startBrokerB()
 		for group := range 12 {
@@ -177,6 +182,7 @@ func TestDelayAndRecall(t *testing.T) {
 }
 
 func TestTransactions(t *testing.T) {
+	fixture.Slow(t)
 	runOnBoth(t, func(t *testing.T, c *cluster) {
 		commands := c.Telemetry(t.Context(), producerSettings()) // a producer need not name its topics
 		if publishing := (<-commands).GetSettings().GetPublishing(); publishing.GetMaxBodySize() != 64<<10 {

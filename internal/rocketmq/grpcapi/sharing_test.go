@@ -97,6 +97,7 @@ func (c *cluster) beat(duration time.Duration, producers ...*grpctest.Client) {
 }
 
 func TestIdleProducersShareLookupsAndConnections(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		counts := &countingNetwork{Network: memnet.New()}
 		c := &cluster{t: t, network: counts.Network}
@@ -166,6 +167,7 @@ func TestNewClientSeesAChangedGroup(t *testing.T) {
 }
 
 func TestPermittedProducersAreAskedAboutATransactionInTurn(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.startBrokerB(secured...)
 		c.createTopic("t", 1, "", brokerB)
@@ -196,6 +198,7 @@ func TestPermittedProducersAreAskedAboutATransactionInTurn(t *testing.T) {
 }
 
 func TestProducerRegistersAloneAtABrokerWithTooManyRegistrations(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.createTopic("t", 1, "")
 		sdk, beat := c.sdk(), protocol.HeartbeatData{ClientID: "other"}

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // A secondNode is broker-b with an endpoint of its own. Its client has the same id as the cluster's.
@@ -78,6 +79,7 @@ func runOnTwoNodes(t *testing.T, broker string, test func(*testing.T, *cluster, 
 }
 
 func TestPushConsumerKeepsItsMessagesThroughARestart(t *testing.T) {
+	fixture.Slow(t)
 	for _, broker := range []string{brokerA, brokerB} {
 		runOnTwoNodes(t, broker, func(t *testing.T, c *cluster, b *secondNode) {
 			c.sendAll("t", "1", "2")
@@ -96,6 +98,7 @@ func TestPushConsumerKeepsItsMessagesThroughARestart(t *testing.T) {
 }
 
 func TestLeavingOneEndpointReturnsNothing(t *testing.T) {
+	fixture.Slow(t)
 	runOnTwoNodes(t, brokerA, func(t *testing.T, c *cluster, b *secondNode) {
 		connected, disconnect := context.WithCancel(t.Context())
 		<-c.Telemetry(connected, consumerSettings("t", "g", nil))
@@ -109,6 +112,7 @@ func TestLeavingOneEndpointReturnsNothing(t *testing.T) {
 }
 
 func TestFrozenPushConsumerLosesItsMessages(t *testing.T) {
+	fixture.Slow(t)
 	runOnTwoNodes(t, brokerA, func(t *testing.T, c *cluster, _ *secondNode) {
 		<-c.Telemetry(t.Context(), consumerSettings("t", "g", nil))
 		c.sendAll("t", "1")
@@ -120,6 +124,7 @@ func TestFrozenPushConsumerLosesItsMessages(t *testing.T) {
 }
 
 func TestLostResponseComesAgainAtAnyEndpoint(t *testing.T) {
+	fixture.Slow(t)
 	runOnTwoNodes(t, brokerB, func(t *testing.T, c *cluster, b *secondNode) {
 		c.sendAll("t", "1", "2")
 		late := b.expect(attemptOf("first"), "1", "2")
@@ -139,6 +144,7 @@ func TestLostResponseComesAgainAtAnyEndpoint(t *testing.T) {
 
 // A receive may go on at an endpoint that has not noticed the loss of its connection.
 func TestRepeatedReceiveEndsTheEarlierOne(t *testing.T) {
+	fixture.Slow(t)
 	runOnTwoNodes(t, brokerA, func(t *testing.T, c *cluster, b *secondNode) {
 		abandoned := attemptOf("first")
 		abandoned.LongPollingTimeout = durationpb.New(time.Minute)
@@ -156,6 +162,7 @@ func TestRepeatedReceiveEndsTheEarlierOne(t *testing.T) {
 }
 
 func TestAcknowledgementIsOKOnlyIfFinal(t *testing.T) {
+	fixture.Slow(t)
 	runOnTwoNodes(t, brokerA, func(t *testing.T, c *cluster, b *secondNode) {
 		change := func(m *rmqv2.Message, d time.Duration) *rmqv2.Status {
 			return c.Status("ChangeInvisibleDuration", &rmqv2.ChangeInvisibleDurationRequest{
@@ -189,6 +196,7 @@ func TestAcknowledgementIsOKOnlyIfFinal(t *testing.T) {
 }
 
 func TestSimpleConsumersWaitAtEveryBroker(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		b := c.addSecondNode()
 		c.createTopic("t", 1, "", brokerA, brokerB)
@@ -213,6 +221,7 @@ func TestSimpleConsumersWaitAtEveryBroker(t *testing.T) {
 }
 
 func TestGroupStartsWhenItSubscribes(t *testing.T) {
+	fixture.Slow(t)
 	small := []string{"broker.store.segment=64KiB", "broker.store.max_bytes=1MiB", "broker.max_message=8KiB"}
 	run(t, func(t *testing.T, c *cluster) {
 		b, topics := c.addSecondNode(small...), []string{"in-settings", "looked-up"}
@@ -267,6 +276,7 @@ func TestClientThatHasGoneCreatesNoGroup(t *testing.T) {
 }
 
 func TestConsumerAtTwoEndpointsRaisesNoWarning(t *testing.T) {
+	fixture.Slow(t)
 	runOnTwoNodes(t, brokerA, func(t *testing.T, c *cluster, b *secondNode) {
 		for _, at := range []*cluster{c, b.cluster, c} {
 			<-at.Telemetry(t.Context(), consumerSettings("t", "g", nil))

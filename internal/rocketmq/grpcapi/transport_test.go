@@ -97,6 +97,7 @@ func TestMalformedCalls(t *testing.T) {
 }
 
 func TestLargeMessagesOfOneConnectionTakeTurns(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.createTopic("t", 1, "")
 		body := strings.Repeat("x", 4<<20)
@@ -116,6 +117,7 @@ func TestLargeMessagesOfOneConnectionTakeTurns(t *testing.T) {
 }
 
 func TestStalledSenderLosesItsMemory(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.createTopic("t", 1, "")
 		large := grpctest.NewMessage("t", strings.Repeat("x", 4<<20))
@@ -143,6 +145,7 @@ func TestStalledSenderLosesItsMemory(t *testing.T) {
 }
 
 func TestStalledConsumerLosesItsMessages(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		c.createTopic("t", 1, "")
 		body := strings.Repeat("x", 4<<20)

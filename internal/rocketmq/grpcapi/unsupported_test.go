@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/grpctest"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func (c *cluster) expectUnimplemented(method, feature string) {
@@ -29,6 +30,7 @@ func (c *cluster) expectUnsupportedLines(want int) {
 }
 
 func TestUnsupportedMethodsAreNamedAndLoggedOnce(t *testing.T) {
+	fixture.Slow(t)
 	run(t, func(t *testing.T, c *cluster) {
 		features := map[string]string{
 			"PullMessage": "pull consumers", "UpdateOffset": "pull consumers", "GetOffset": "pull consumers", "QueryOffset": "pull consumers",

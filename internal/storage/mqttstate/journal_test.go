@@ -28,6 +28,7 @@ func (w *workload) step(n int) {
 }
 
 func TestPowerCutAtEveryStep(t *testing.T) {
+	fixture.Slow(t)
 	st, fsys, _ := openFaulty(t)
 	w, cuts := newWorkload(st, 1), 0
 	expectOneOf := func(states ...string) {
@@ -52,6 +53,7 @@ func TestPowerCutAtEveryStep(t *testing.T) {
 }
 
 func TestFailureAtEveryStep(t *testing.T) {
+	fixture.Slow(t)
 	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 		t.Run(cause.Error(), func(t *testing.T) { failAtEveryStep(t, cause) })
 	}
@@ -161,6 +163,7 @@ func sampleFile(t testing.TB) (data []byte, sessions string) {
 }
 
 func TestEveryChangedByteIsDetectedOrHarmless(t *testing.T) {
+	fixture.Slow(t)
 	data, want := sampleFile(t)
 	for i := range data {
 		data[i] ^= 0x10

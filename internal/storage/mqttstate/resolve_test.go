@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/storage/commit"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -84,6 +85,7 @@ func (s *server) exchange(bodies []string, from int, acknowledged func()) {
 }
 
 func TestQoS2IsStoredAndQueuedOnceAfterAnyPowerCut(t *testing.T) {
+	fixture.Slow(t)
 	dir, bodies := t.TempDir(), []string{"first", "second"}
 	fsys, err := faultfs.New(dir)
 	must(t, err)

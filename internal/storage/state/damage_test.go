@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -90,6 +91,7 @@ func wantReportedOrWhole(t *testing.T, root, name string, small, n int) {
 }
 
 func TestLossOfAnyDeclaredFileIsReported(t *testing.T) {
+	fixture.Slow(t)
 	for _, name := range snapshotNames() {
 		root, earlier := populate(t, name, snapshotsOnly, 5)
 		for kind, damage := range damages {
@@ -107,6 +109,7 @@ func TestLossOfAnyDeclaredFileIsReported(t *testing.T) {
 }
 
 func TestLossOfAnyPartOfAJournaledFileIsReported(t *testing.T) {
+	fixture.Slow(t)
 	for _, name := range []string{"config/topics.json", "config/access.json"} {
 		for n := 5; n < 14; n++ {
 			root, earlier := populate(t, name, withJournal, n)

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
@@ -32,6 +33,7 @@ func cutAtEachCall(t *testing.T, root string, work func(*faultfs.FS), check func
 
 // All files share this code, so one of each policy stands for the others.
 func TestPowerCutLosesNothingAndReportsNothing(t *testing.T) {
+	fixture.Slow(t)
 	for _, name := range []string{"config/topics.json", "config/access.json", "kvConfig.json", "config/edges.json"} {
 		for _, small := range []int{snapshotsOnly, withJournal} {
 			root, saved, removing := t.TempDir(), 0, false
@@ -65,6 +67,7 @@ func TestPowerCutLosesNothingAndReportsNothing(t *testing.T) {
 }
 
 func TestPowerCutDuringRecoveryForgetsNoLoss(t *testing.T) {
+	fixture.Slow(t)
 	for _, name := range []string{"config/topics.json", "config/access.json"} {
 		for kind, damage := range damages {
 			root, earlier := populate(t, name, snapshotsOnly, 5)
@@ -80,6 +83,7 @@ func TestPowerCutDuringRecoveryForgetsNoLoss(t *testing.T) {
 }
 
 func TestFailedCallLosesNothingAndReportsNothing(t *testing.T) {
+	fixture.Slow(t)
 	const name = "config/topics.json"
 	for _, small := range []int{snapshotsOnly, withJournal} {
 		for failing, reached := 0, true; reached; failing++ {

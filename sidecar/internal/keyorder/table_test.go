@@ -153,6 +153,7 @@ func TestKeysOfAStoreWithoutTheFileStay(t *testing.T) {
 }
 
 func TestManyTopicsCostOneWriteEach(t *testing.T) {
+	testfixture.Slow(t)
 	f := newFixture(t)
 	for i := range maxExactTopics + 1 {
 		other, err := f.o.Topics.Ensure(topics.ReadWrite(fmt.Sprint("other", i), 4))

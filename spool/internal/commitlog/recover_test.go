@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/checkpoint"
 	"github.com/sluicemq/sluice/spool/internal/commitlog"
@@ -73,6 +74,7 @@ func TestReplicatedRecoveryReplaysOnlyWhatTheCheckpointCovers(t *testing.T) {
 // A new store has no checkpoint that requires record CRCs. If a power cut tears the CRC off a segment's
 // first record, that must not make the segment look like one of RocketMQ's, which has none.
 func TestTornFirstRecordIsNotTakenForOneWithoutCRC(t *testing.T) {
+	fixture.Slow(t)
 	for torn := 1; torn <= 50; torn++ {
 		root := t.TempDir()
 		s := open(t, testfs.New(), root, commitlog.Options{AsyncFlush: true})

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -153,9 +154,8 @@ func mappedWrite(fsys segment.FS, f segment.File, text []byte, at int64) string 
 // TestLooksLikeTheRealThing does the same changes to a real directory and to an
 // overlay over a copy of it: both look the same all the time, and the copy stays
 // as it was.
-//
-//test:long
 func TestLooksLikeTheRealThing(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(30) {
 		real, under := t.TempDir(), t.TempDir()
 		fill(t, real, rand.New(rand.NewPCG(seed, 1)))

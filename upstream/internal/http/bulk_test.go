@@ -50,9 +50,8 @@ func indexing(documents ...string) string {
 func gzipped(text string) []byte { return httpapi.Encode("gzip", []byte(text)) }
 
 // Each good document is stored, and a second time only within a reported range. Exactly the messages with a bad one become dead letters.
-//
-//test:long
 func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(90) {
 		fixture.Bubble(t, func(t *testing.T) {
 			rng, lossy := rand.New(rand.NewPCG(seed, 0)), seed%3 == 0
@@ -113,6 +112,7 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 }
 
 func TestBlockedIndexMakesNoDeadLetter(t *testing.T) {
+	fixture.Slow(t)
 	for blocked, raw := range map[int]bool{400: true, 403: false, 404: true, 500: false} {
 		fixture.Bubble(t, func(t *testing.T) {
 			status := http.StatusCreated
@@ -161,6 +161,7 @@ func TestRemaindersOutlastPartlyStoredProbes(t *testing.T) {
 }
 
 func TestBadDocumentInEveryRequestBlocksNoQueue(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		x := &index{copies: map[string]int{}, statusOf: func(document string) int { return map[string]int{"d": 201, "bad": 400}[document] }}
 		d := newServer(t, x.respond).driver(Options{URL: "/_bulk"})

@@ -29,8 +29,8 @@ func drain(t *testing.T, d *Driver, ms []message.Message) (rejected []int64, res
 	return rejected, nil, nil
 }
 
-//test:long
 func TestStatusesAreClassified(t *testing.T) {
+	fixture.Slow(t)
 	for _, c := range []struct {
 		statuses                 []int
 		deadAlone, deadAmongGood int
@@ -115,6 +115,7 @@ func TestBadMessagesAreFoundInABatch(t *testing.T) {
 }
 
 func TestServerThatRejectsEverythingLeavesTheBacklog(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		d := newServer(t, respondWith(http.StatusBadRequest)).driver(Options{})
 		rejected, rest, err := drain(t, d, forwardtest.Spooled(0, 100))

@@ -150,6 +150,7 @@ func TestTimeoutCountsOnlyTimeWithoutProgress(t *testing.T) {
 }
 
 func TestWrongPasswordSlowsAttemptsDown(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newServer(t, respondWith(http.StatusUnauthorized))
 		d := s.driver(Options{})

@@ -149,6 +149,7 @@ func TestRelayedRequestsAreReplayedInEveryFormat(t *testing.T) {
 }
 
 func TestRemoteWriteKeepsItsOrderAroundRefusedRequests(t *testing.T) {
+	fixture.Slow(t)
 	const old = 600 // more than make a long run
 	for name, c := range map[string]struct {
 		paths         []string

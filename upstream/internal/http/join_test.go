@@ -69,6 +69,7 @@ func TestRequestsAreJoinedOnlyWhereThatHelps(t *testing.T) {
 }
 
 func TestOnlyTheBadOneOfJoinedRequestsIsRejected(t *testing.T) {
+	fixture.Slow(t)
 	for _, status := range []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusTooManyRequests, http.StatusInternalServerError} {
 		fixture.Bubble(t, func(t *testing.T) {
 			stored := map[string][]string{}

@@ -13,6 +13,7 @@ import (
 
 // The server refuses samples that are older than its newest, as Prometheus does without a window for them.
 func TestProbesCostNoSamplesOfRemoteWrite(t *testing.T) {
+	fixture.Slow(t)
 	for name, c := range map[string]struct{ expired, flakyPercent int }{
 		"a few expired": {expired: 5}, "many expired": {expired: 150}, "flaky": {flakyPercent: 50}, "very flaky": {flakyPercent: 80},
 	} {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
@@ -115,6 +116,7 @@ func (c *collisionScene) check(topic string, ms []message.Message) {
 
 // The other edge's copy is stored while this edge's messages are in flight.
 func TestNATSResendDoesNotBelieveAnotherEdgesCopy(t *testing.T) {
+	fixture.Slow(t)
 	eachCollisionScene(t, func(t *testing.T, c *collisionScene, _ bool) {
 		ms := generated(8)
 		south, _ := startSender(t, c.j, Options{Stream: "EDGE"}, new(forwardtest.NoteStore).Open("south"))
@@ -128,6 +130,7 @@ func TestNATSResendDoesNotBelieveAnotherEdgesCopy(t *testing.T) {
 
 // The first attempt had bare ids, as with an earlier release or before a right was withdrawn.
 func TestNATSResendKeepsBareIDsAndReportsUnverifiedDuplicates(t *testing.T) {
+	fixture.Slow(t)
 	eachCollisionScene(t, func(t *testing.T, c *collisionScene, readable bool) {
 		ms := generated(10)
 		c.stop()
@@ -152,6 +155,7 @@ func TestNATSResendKeepsBareIDsAndReportsUnverifiedDuplicates(t *testing.T) {
 }
 
 func TestNATSUsesBareIDsOnlyWhereMessagesCanBeRead(t *testing.T) {
+	fixture.Slow(t)
 	const names, info, get = "$JS.API.STREAM.NAMES", "$JS.API.STREAM.INFO.EDGE", "$JS.API.STREAM.MSG.GET.EDGE"
 	all := []string{names, info, get}
 	for _, tt := range []struct {
@@ -219,6 +223,7 @@ func TestNATSQualifiedResendThatIsNewIsNotReported(t *testing.T) {
 
 // The other topic's copy has exactly the sequence that this topic's message would have got.
 func TestNATSResendDoesNotBelieveAnotherTopicsCopy(t *testing.T) {
+	fixture.Slow(t)
 	eachCollisionScene(t, func(t *testing.T, c *collisionScene, _ bool) {
 		ms := generated(8)
 		c.publishUnheard(ofTopic("a", ms[:4]), ofTopic("b", ms[4:5]), ofTopic("a", ms[4:]))
@@ -230,6 +235,7 @@ func TestNATSResendDoesNotBelieveAnotherTopicsCopy(t *testing.T) {
 }
 
 func TestNATSOrdinaryResendOfGeneratedKeysIsStoredOnce(t *testing.T) {
+	fixture.Slow(t)
 	eachCollisionScene(t, func(t *testing.T, c *collisionScene, readable bool) {
 		var reads atomic.Int64
 		nc := c.j.Connect()

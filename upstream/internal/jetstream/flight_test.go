@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
 
@@ -73,6 +74,7 @@ func (s *scriptedStream) answer(m *nats.Msg, answer string) {
 }
 
 func TestNATSAcceptsAPrefixOfASlidingWindow(t *testing.T) {
+	fixture.Slow(t)
 	const count = 40
 	ms := spooled(0, count)
 	j := startJetStreamOnTCP(t)

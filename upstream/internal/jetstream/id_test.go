@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
@@ -82,6 +83,7 @@ func TestDistinctDeliveriesHaveDistinctIDs(t *testing.T) {
 
 // An application can send one message object, with its generated key, to several topics and edges.
 func TestNATSStoresAGeneratedKeyOnceForEachEdgeAndTopic(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range orderModes {
 		natstest.Bubble(t, func(t *testing.T) {
 			j, config := startJetStream(t), edgeStream()

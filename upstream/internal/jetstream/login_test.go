@@ -25,6 +25,7 @@ func TestHostsOf(t *testing.T) {
 }
 
 func TestRejectedLoginsSlowDown(t *testing.T) {
+	fixture.Slow(t)
 	for name, tt := range map[string]struct {
 		clientAuth tls.ClientAuthType
 		isCause    func(error) bool

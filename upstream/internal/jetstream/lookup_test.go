@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -80,6 +81,7 @@ func (c *lookupScene) want(stored uint64, ranges string) {
 func asIs(*natsjs.StreamConfig) {}
 
 func TestNATSLooksUpWhatTheStreamHasAfterItsWindow(t *testing.T) {
+	fixture.Slow(t)
 	const queues, each = 3, 120
 	for _, atomic := range []bool{true, false} {
 		for _, crash := range []bool{false, true} {
@@ -156,6 +158,7 @@ func TestNATSLookupDoesNotTakeTheOriginalForAReplay(t *testing.T) {
 }
 
 func TestNATSLookupIsBoundedOnABusySubject(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c := newLookupScene(t, func(config *natsjs.StreamConfig) { config.Storage = natsjs.MemoryStorage })
 		flood := func() {
@@ -178,6 +181,7 @@ func TestNATSLookupIsBoundedOnABusySubject(t *testing.T) {
 }
 
 func TestNATSReportsWhatTheStreamHasDroppedAndForgotten(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct {
 		name    string
 		dropped bool

@@ -9,6 +9,7 @@ import (
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -29,6 +30,7 @@ func (c distantConn) Write(p []byte) (int, error) {
 }
 
 func TestNATSLookupIsShortOnlyWhileTheStreamRemembersTheIDs(t *testing.T) {
+	fixture.Slow(t)
 	for _, downtime := range []time.Duration{0, time.Hour} {
 		natstest.Bubble(t, func(t *testing.T) {
 			c := newLookupScene(t, func(config *natsjs.StreamConfig) { config.AllowAtomicPublish = true })
@@ -52,6 +54,7 @@ func TestNATSLookupIsShortOnlyWhileTheStreamRemembersTheIDs(t *testing.T) {
 }
 
 func TestNATSLookupThatCanProveNothingSkipsRecentMessages(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		c := newLookupScene(t, func(config *natsjs.StreamConfig) { config.AllowAtomicPublish = true })
 		time.Sleep(time.Hour)

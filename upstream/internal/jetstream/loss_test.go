@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
@@ -59,6 +60,7 @@ func (j *jetStreamServer) recreate() {
 }
 
 func TestNATSFindsALostTail(t *testing.T) {
+	fixture.Slow(t)
 	for _, others := range []int{0, 5, 200} {
 		for _, crash := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d sequences reused, crash %v", others, crash), func(t *testing.T) {
@@ -170,6 +172,7 @@ func TestNATSFindsALostTailWithoutAPIRights(t *testing.T) {
 }
 
 func TestNATSSeesNoLossWhereThereIsNone(t *testing.T) {
+	fixture.Slow(t)
 	for name, change := range map[string]func(*testing.T, *jetStreamServer, *Options) (edge string){
 		"update and restart": func(_ *testing.T, j *jetStreamServer, _ *Options) string {
 			config := edgeStream()
@@ -218,6 +221,7 @@ func TestNATSSeesNoLossWhereThereIsNone(t *testing.T) {
 
 // A source sends 0-20 to A, 20-30 to B, and 30-40 to A again.
 func TestNATSFindsALossAfterAReturn(t *testing.T) {
+	fixture.Slow(t)
 	for _, c := range []struct {
 		name              string
 		transfer          bool

@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
@@ -285,6 +286,7 @@ func testNATSCreatesStreamInFiles(t *testing.T) {
 }
 
 func TestNATSAcceptsAPrefixWhereverItFails(t *testing.T) {
+	fixture.Slow(t)
 	const count = 12
 	j := startJetStreamOnTCP(t)
 	for _, window := range []int{4096, 5} {
@@ -391,6 +393,7 @@ func testNATSFailsAtOnceWhileDisconnected(t *testing.T) {
 }
 
 func TestNATSKeepsOrderAcrossRestartsOfTheServer(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, testNATSKeepsOrderAcrossRestartsOfTheServer)
 }
 
@@ -471,6 +474,7 @@ func testNATSRunsBeforeTheServerDoes(t *testing.T) {
 }
 
 func TestNATSSendsManyQueuesAtOnce(t *testing.T) {
+	fixture.Slow(t)
 	j := startJetStreamOnTCP(t)
 	s := toNATS(t, j, Options{
 		Stream: "EDGE", Subject: "sluice.{topic}.{queue}", MaxPending: 64, Create: &StreamOptions{},

@@ -19,6 +19,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
@@ -181,6 +182,7 @@ var orderModes = []struct {
 }{{"atomic", OrderAuto, true}, {"strict", OrderStrict, false}, {"pipelined", OrderAuto, false}}
 
 func TestNATSStoresOnceAndInOrderOrReports(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range orderModes {
 		for seed := range uint64(4) {
 			t.Run(fmt.Sprint(tt.name, "/", seed), func(t *testing.T) {
@@ -294,6 +296,7 @@ func TestNATSPublishesNothingAgainAfterARejection(t *testing.T) {
 }
 
 func TestNATSAdaptsToTheServersBatchLimit(t *testing.T) {
+	fixture.Slow(t)
 	natstest.Bubble(t, func(t *testing.T) {
 		j := &jetStreamServer{natstest.Start(t, memnet.New(), &server.Options{JetStream: true, JetStreamLimits: server.JSLimitOpts{MaxBatchSize: 10}}), t}
 		s, ms := edge(t, j), spooled(0, 100)
@@ -379,6 +382,7 @@ func TestNATSLargeMessageCrossesASlowLinkOnce(t *testing.T) {
 }
 
 func TestNATSNeverPublishesBeforeTheDueTime(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range orderModes {
 		natstest.Bubble(t, func(t *testing.T) {
 			j, config := startJetStream(t), edgeStream()

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nkeys"
@@ -95,6 +96,7 @@ func TestNATSPublishOnlyUserLeavesOneMessageInAWrongStream(t *testing.T) {
 }
 
 func TestNATSRepublishedMessagesReachTheNextStream(t *testing.T) {
+	fixture.Slow(t)
 	for _, publish := range []string{">", "sluice.>"} {
 		for _, atomic := range []bool{false, true} {
 			natstest.Bubble(t, func(t *testing.T) {

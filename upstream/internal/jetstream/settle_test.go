@@ -7,6 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 )
 
@@ -22,6 +23,7 @@ func loseAcks(t *testing.T, s *Driver, b forward.Batch) {
 }
 
 func TestNATSReportsUnacknowledgedMessagesThatChangeTheirRoute(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct {
 		name     string
 		change   func(t *testing.T, j *jetStreamServer, o *Options)

@@ -14,6 +14,7 @@ import (
 )
 
 func TestAWebSocketIsCompressedWhereTheServerOffersIt(t *testing.T) {
+	fixture.Slow(t)
 	const count, size = 20, 8000
 	for _, offered := range []bool{false, true} {
 		port := server.WebsocketOpts{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoTLS: true, Compression: offered}

@@ -57,6 +57,7 @@ func TestRecordHasKeyHeadersAndThePlainBody(t *testing.T) {
 }
 
 func TestOnlyTheBadMessagesAreRejected(t *testing.T) {
+	fixture.Slow(t)
 	random := func(size int) []byte {
 		body := make([]byte, size)
 		_, _ = rand.NewChaCha8([32]byte{byte(size)}).Read(body)

@@ -291,6 +291,7 @@ func TestDeniedTopicOfAMessageBlocksNoQueue(t *testing.T) {
 }
 
 func TestACloseRejectsAMessageOnlyIfItIsTheCause(t *testing.T) {
+	fixture.Slow(t)
 	ms := forwardtest.Spooled(0, 9)
 	ms[4].Body = append(ms[4].Body, make([]byte, 2000)...)
 	o, small := Options{Version: "3.1.1"}, mqtttest.Config{Limits: packets.Properties{MaximumPacketSize: new(uint32(1000))}}

@@ -70,6 +70,7 @@ func rejectingCluster(t *testing.T, fullHandshakes *atomic.Int64) Options {
 }
 
 func TestADayOfRejectedLogins(t *testing.T) {
+	fixture.Slow(t)
 	for name, attempt := range map[string]func(*testing.T, *Driver) error{
 		"idle": func(t *testing.T, s *Driver) error { return s.Verify(t.Context(), "orders") },
 		"backlog": func(t *testing.T, s *Driver) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/client/clienttest"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -91,6 +92,7 @@ func (f *replyFixture) expectAdmission(id, reason string) {
 }
 
 func TestReplyRelay(t *testing.T) {
+	fixture.Slow(t)
 	runInBubble(t, "each requester registers once and gets its own replies", func(t *testing.T) {
 		f := newReplyFixture(t)
 		f.request("a", "b", "a")

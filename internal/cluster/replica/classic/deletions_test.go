@@ -11,6 +11,7 @@ import (
 )
 
 func TestRecreatedTopicsGetOnlyTheirNewMessages(t *testing.T) {
+	fixture.Slow(t)
 	for _, live := range []bool{false, true} {
 		fixture.Bubble(t, func(t *testing.T) {
 			m := startMaster(t)

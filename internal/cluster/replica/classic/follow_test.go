@@ -121,6 +121,7 @@ func (s *slave) file(name string) string {
 }
 
 func TestFollowCopiesTheWholeHistory(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct {
 		messages          int
 		start, frameBytes int64
@@ -179,6 +180,7 @@ func TestFollowDerivesTheOtherAddress(t *testing.T) {
 }
 
 func TestDifferentSettingsStopTheSlave(t *testing.T) {
+	fixture.Slow(t)
 	for _, tt := range []struct{ key, theirs, ours string }{
 		{"mappedFileSizeCommitLog", "1073741824", "65536"},
 		{"messageDelayLevel", "1s 91s 1d", "1s 90s 24h"},
@@ -249,6 +251,7 @@ func TestSlaveCopiesStaticTopics(t *testing.T) {
 }
 
 func TestAnotherLogStopsTheSlave(t *testing.T) {
+	fixture.Slow(t)
 	for name, messages := range map[string]int{"shorter": 2, "as long": 3, "longer": 100} {
 		fixture.Bubble(t, func(t *testing.T) {
 			m := startMaster(t)
@@ -322,6 +325,7 @@ func TestDamageInTheMastersLogIsNotAcknowledged(t *testing.T) {
 }
 
 func TestSlaveFollowsTheMastersRetention(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() { m.log.fill(t, "orders", 200) })
@@ -343,6 +347,7 @@ func TestSlaveFollowsTheMastersRetention(t *testing.T) {
 }
 
 func TestAcknowledgedRecordsSurviveAPowerCut(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		dir := t.TempDir()
@@ -378,6 +383,7 @@ func TestAcknowledgedRecordsSurviveAPowerCut(t *testing.T) {
 }
 
 func TestTablesWaitForTheLog(t *testing.T) {
+	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		m := startMaster(t)
 		m.edit(func() {

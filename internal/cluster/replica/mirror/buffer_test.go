@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func wantEmptyBuffer(t *testing.T, s *Source) {
@@ -40,6 +42,7 @@ func TestStalledFeedOverflowsAlone(t *testing.T) {
 }
 
 func TestLargeFileDoesNotOverflow(t *testing.T) {
+	fixture.Slow(t)
 	data := pattern(1, bufferLimit*3/2)
 	for name, piece := range map[string]int{"one write": len(data), "streamed": 8 << 10} {
 		t.Run(name, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
@@ -35,6 +36,7 @@ func lostIn(dir string) []string {
 }
 
 func TestPowerCutOfASlaveLooksLikeNoLoss(t *testing.T) {
+	fixture.Slow(t)
 	s, masterFS := provingMaster(t)
 	dir, rng := t.TempDir(), rand.New(rand.NewPCG(5, 6))
 	fsys := newFaultFS(t, dir)

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -47,6 +48,7 @@ func snapshotCase(t *testing.T) (master *Source, before, after files) {
 }
 
 func TestPowerCutLeavesTheOldOrTheNewSnapshot(t *testing.T) {
+	fixture.Slow(t)
 	master, before, after := snapshotCase(t)
 	dir := newDir(t, before)
 	fsys, rng := newFaultFS(t, dir), rand.New(rand.NewPCG(1, 2))
@@ -133,6 +135,7 @@ func TestSnapshotMakesUnchangedFilesDurable(t *testing.T) {
 // The master counts in a state file, a journal, dead letters and a cursor file, in that order. After a power cut
 // of the slave at any call, each count is the last confirmed one or the next, and none is ahead of an earlier file's.
 func TestPowerCutKeepsConfirmedChangesInOrder(t *testing.T) {
+	fixture.Slow(t)
 	s, dir := newMaster(t, nil), t.TempDir()
 	fsys, rng := newFaultFS(t, dir), rand.New(rand.NewPCG(3, 4))
 	sl := attach(t, s, fsys, dir)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -83,9 +84,8 @@ func largeFiles(prefix string) files {
 }
 
 // The slave keeps its old files until the snapshot is complete, and has the master's after every later chunk.
-//
-//test:long
 func TestFilesChangeDuringASnapshot(t *testing.T) {
+	fixture.Slow(t)
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newMaster(t, largeFiles("dead-letters/"))
@@ -116,6 +116,7 @@ func TestFilesChangeDuringASnapshot(t *testing.T) {
 }
 
 func TestConcurrentWritersAndSlaves(t *testing.T) {
+	fixture.Slow(t)
 	content := largeFiles("dead-letters/")
 	maps.Copy(content, largeFiles("lanes/"))
 	s := newMaster(t, content)

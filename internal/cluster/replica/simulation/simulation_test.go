@@ -73,6 +73,7 @@ type simulation struct {
 }
 
 func TestSimulation(t *testing.T) {
+	fixture.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	var sum summary
 	var taken atomic.Uint64
