@@ -12,8 +12,8 @@ import (
 
 const (
 	// tunnelMemory is the bytes of the Go memory limit that a tunnel takes, with its server's connection, its part of
-	// the tables of edges, and the least headroom for the garbage collector. make bench-fleet shows 18 KB live.
-	tunnelMemory = 27 << 10
+	// the tables of edges, and the least headroom for the garbage collector. make bench-fleet shows 24 KB live.
+	tunnelMemory = 33 << 10
 	minTunnels   = 1024
 	// refusalShown is longer than the pause between an edge's attempts.
 	refusalShown = 2 * time.Minute
@@ -54,6 +54,6 @@ func (b Budgets) Problems() []health.Problem {
 		return health.List{kind.Problemf("descriptors", "new connections are refused, because the process is near its limit of %d file descriptors", fdlimit.Limit())}
 	}
 	kind.Fix = "Give the process more memory (the host's, MemoryHigh and MemoryMax, GOMEMLIMIT) and restart, or add a host. " +
-		"An edge takes up to three connections, and 1 GiB is for 10,000 edges. Edges keep their messages."
+		"An edge takes up to three connections, and 1 GiB is for 8,000 edges. Edges keep their messages."
 	return health.List{kind.Problemf("memory", "new connections are refused, because %d are open, which is the limit for the memory of this process", last.Limit)}
 }

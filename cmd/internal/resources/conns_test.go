@@ -18,9 +18,9 @@ func TestConnectionsFollowTheMemory(t *testing.T) {
 		cgroup, host int64
 		want         int
 	}{
-		{unknown, host, 60_109},
-		{2e9, 64e9, 60_109},
-		{384 << 20, host, 9557},
+		{unknown, host, 49_180},
+		{2e9, 64e9, 49_180},
+		{384 << 20, host, 7819},
 		{84 << 20, host, minTunnels},
 		{unknown, ReadHostMemory(fstest.MapFS{}), 0},
 	} {
@@ -39,7 +39,7 @@ func TestConnectionsFollowTheMemory(t *testing.T) {
 func TestTunnelsLeaveTheBudgetOfGOMEMLIMIT(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(840 << 20))
 	budget, _, err := LimitMemory(Workload{Broker: true}, func(string) (string, bool) { return "840MiB", true }, noCgroupLimit, 64e9, new(atomic.Bool))
-	if err != nil || budget.Core.Conns() != 12_288 {
+	if err != nil || budget.Core.Conns() != 10_053 {
 		t.Errorf("got %d and %v", budget.Core.Conns(), err)
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// crowd is the number of tunnels beyond which the idle ones are parked. That frees over half of their memory, and
+// crowd is the number of tunnels beyond which the idle ones are parked. That frees about half of their memory, and
 // costs some microseconds for each burst.
 const crowd = 256
 
-// park prepares an idle tunnel to wait for its socket without buffers. It returns false if the gateway has few
+// park prepares an idle tunnel to wait for its socket without buffers of its own. It returns false if the gateway has few
 // tunnels, or if a layer above the socket has unread bytes. Only the receiving goroutine calls it.
 func (t *tunnel) park() bool {
 	if !t.gateway.crowded.Load() || t.login.Pending() || t.inflater != nil && t.inflater.Buffered() > 0 {
