@@ -5,7 +5,7 @@ VERSION ?= $(shell git describe --tags --exact-match 2>/dev/null || echo 0.0.$$(
 ARCHS ?= amd64 arm64 arm riscv64
 # Largest amd64 binary, in bytes. The limit catches accidents; it is no reason to do without a library.
 LIMIT := 50000000
-# What race, stress and lint look at.
+# What lint, race, stress and system look at.
 PACKAGES ?= ./...
 # Further flags for any suite or benchmark, as in: make soak TESTFLAGS='-duration 1h -seed 17'
 TESTFLAGS ?=
@@ -39,7 +39,7 @@ stress:
 # Suites behind a build tag. Where the tests mostly wait, several run at once.
 
 system:
-	$(SUITE) -tags system ./... $(TESTFLAGS)
+	$(SUITE) -tags system $(PACKAGES) $(TESTFLAGS)
 
 sweeps:
 	$(SUITE) -tags sweep ./spool/... $(TESTFLAGS)
