@@ -36,7 +36,7 @@ func (o loginObserver) observe(addr string, request protocol.RequestCode, resp *
 	case protocol.NoPermission, protocol.SystemError:
 		if rejectsLogin(resp) {
 			// Only the text is kept. A failed dial must not look like a response.
-			o.link.Revoked(addr, fmt.Errorf("%s has rejected the login: %.500s", addr, responseError(resp)))
+			o.link.Revoked(addr, fmt.Errorf("%s has rejected the login: %.500s", addr, responseError(resp).Error()))
 		}
 	}
 }
