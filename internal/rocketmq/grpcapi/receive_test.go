@@ -3,6 +3,7 @@ package grpcapi_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/durationpb"
@@ -55,6 +56,7 @@ func TestAbandonedPollTakesNoMessage(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		c.Receive(ctx, request)
+		synctest.Wait() // the call returns before the server has heard of its end
 		c.send(grpctest.NewMessage("t", "body"))
 		if p := c.expect(grpctest.NewReceive("t", "g"), "body")[0].SystemProperties; p.GetDeliveryAttempt() != 1 {
 			t.Errorf("received %+v", p)
