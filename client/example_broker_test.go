@@ -27,7 +27,11 @@ var programDir string
 
 // The examples start the server as a process. Importing it would put its dependencies into the go.sum of every
 // program that uses the SDK.
-var server = sync.OnceValues(func() (string, error) { return testbin.Sluice.Build(programDir) })
+var server = sync.OnceValues(func() (string, error) {
+	program := testbin.Sluice
+	program.Race = false // only the SDK is under test, and a second build of the server takes minutes
+	return program.Build(programDir)
+})
 
 // startBroker runs a name server and a broker on loopback, and points NAMESRV_ADDR at them until stop is
 // called. They have the topic "orders", which holds one message for each body, with the ordering key "alice".
