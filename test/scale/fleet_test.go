@@ -144,7 +144,7 @@ func (c *fleetCore) createTopic(ctx context.Context, running *sync.WaitGroup) *c
 
 // measure notes the duration of a step, and what the core needs for it.
 func (c *fleetCore) measure(what string, step func()) {
-	began, cpu, done := time.Now(), processorTime(c.t, c.PID()), make(chan struct{})
+	began, cpu, done := time.Now(), cpuTime(c.t, c.PID()), make(chan struct{})
 	go func() {
 		defer close(done)
 		step()
@@ -158,21 +158,13 @@ func (c *fleetCore) measure(what string, step func()) {
 		}
 	}
 	note(c.t, what, "", "%s; core: %s of CPU time, a peak of %s anonymous memory, then %d open files",
-		short(time.Since(began)), short(processorTime(c.t, c.PID())-cpu), mega(peak), openFiles(c.t, c.PID()))
+		short(time.Since(began)), short(cpuTime(c.t, c.PID())-cpu), mega(peak), openFiles(c.t, c.PID()))
 	if peak > 2e9 && !harness.Race {
 		c.t.Errorf("the core took %s, more than 2 GB", mega(peak))
 	}
 	if c.t.Failed() {
 		c.t.FailNow()
 	}
-}
-
-// processorTime returns the user and system time of a process.
-func processorTime(t *testing.T, pid int) time.Duration {
-	_, stat, _ := strings.Cut(read(t, pid, "stat"), ") ")
-	user, _ := strconv.Atoi(strings.Fields(stat)[11])
-	system, _ := strconv.Atoi(strings.Fields(stat)[12])
-	return time.Duration(user+system) * 10 * time.Millisecond
 }
 
 func noteDrain(t *testing.T, edges []edgeResult) {
