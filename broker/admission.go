@@ -41,7 +41,7 @@ type admission struct {
 	light  *lightQueues // nil: messages are in one queue
 	access *access.Control
 
-	originQueue func(topic string, edge []byte) (id int32, ok bool, err error) // may be nil
+	requestQueue func(topic string, properties []byte) (id int32, ok bool, err error) // may be nil
 }
 
 // An aside keeps messages out of their topics until something has happened.

@@ -223,7 +223,7 @@ func (b *Broker) boundOffsets(log *slog.Logger) error {
 // compose makes the parts that answer requests.
 func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	admission := admission{
-		topics: b.topics, autoQueues: o.AutoQueues, originQueue: o.OriginQueue, maxMessage: o.MaxMessageBytes,
+		topics: b.topics, autoQueues: o.AutoQueues, requestQueue: o.requestQueue(), maxMessage: o.MaxMessageBytes,
 		keys:   message.NewUniqueKeys(netip.MustParseAddr("127.0.0.1"), os.Getpid(), o.Now),
 		region: defaultRegion, stamps: stamps(o.Cluster), live: &b.live, halves: transaction.Halves{},
 		light: b.light, access: b.access, gate: o.Gate, creation: routing.NewCreationCheck(b.routes),

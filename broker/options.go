@@ -41,6 +41,9 @@ type Options struct {
 	// OriginQueue (may be nil) returns the queue for the relayed HTTP requests of an edge, whatever queue their
 	// sender has selected. Without ok they stay there. After an error the sender must retry. It needs UpstreamDelays.
 	OriginQueue func(topic string, edge []byte) (id int32, ok bool, err error)
+	// RequestQueue (may be nil) replaces OriginQueue. It is also asked about requests that no edge has forwarded,
+	// and gets their encoded properties, which it must not keep.
+	RequestQueue func(topic string, properties []byte) (id int32, ok bool, err error)
 	// ForwardDelayed stores delayed messages like others, for an upstream that delays them.
 	// What local groups try again waits here all the same.
 	ForwardDelayed bool

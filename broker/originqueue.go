@@ -9,7 +9,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// This file moves relayed HTTP requests to the queues of their edges; see Options.OriginQueue.
+// This file moves relayed HTTP requests to the queues of their edges and series; see Options.RequestQueue.
 //
 // A sidecar that sends over remoting finds lost messages by the end of the queue that it has selected. So each request
 // that leaves that queue is replaced there by a placeholder, an empty record that is neither forwarded nor consumed.
@@ -18,13 +18,27 @@ import (
 // placeholderProperties begin the properties of a placeholder.
 const placeholderProperties = delay.PropertyLocal + "\x01placeholder\x02"
 
-// moveToOriginQueue gives a relayed request the queue of its edge, if there is one, and sets t.moved.
+// requestQueue returns RequestQueue, or else OriginQueue in that form, or nil.
+func (o *Options) requestQueue() func(topic string, properties []byte) (int32, bool, error) {
+	byEdge := o.OriginQueue
+	if o.RequestQueue != nil || byEdge == nil {
+		return o.RequestQueue
+	}
+	return func(topic string, properties []byte) (int32, bool, error) {
+		edge := origin.Of(properties)
+		if len(edge) == 0 {
+			return 0, false, nil
+		}
+		return byEdge(topic, edge)
+	}
+}
+
+// moveToOriginQueue gives a relayed request the queue of its edge and series, if there is one, and sets t.moved.
 func (s *staging) moveToOriginQueue(m *message.Message, t *traits, o *stageOptions) error {
-	edge := origin.Of(m.Properties)
-	if len(edge) == 0 || t.half || t.delayed || t.prioritized || o.kind == releasedMessage {
+	if t.half || t.delayed || t.prioritized || o.kind == releasedMessage {
 		return nil
 	}
-	id, ok, err := s.originQueue(m.Topic, edge)
+	id, ok, err := s.requestQueue(m.Topic, m.Properties)
 	if err != nil {
 		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v", err)
 	}

@@ -71,7 +71,7 @@ func (s *staging) stage(o *stageOptions) error {
 	if s.index++; repeated || err != nil {
 		return err
 	}
-	if t.httpRequest && s.originQueue != nil {
+	if t.httpRequest && s.requestQueue != nil {
 		err = s.moveToOriginQueue(m, t, o)
 		if err != nil {
 			return err

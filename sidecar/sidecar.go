@@ -177,7 +177,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, TLSOnly: o.RocketMQ.TLSOnly, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage, Deduplicate: o.Deduplicate,
 		Screen: s.screen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
-		AutoQueues: queues.forTopic, OriginQueue: s.topics.originQueue, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
+		AutoQueues: queues.forTopic, RequestQueue: s.topics.requestQueue, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
 		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels, Replication: o.Replication.ofEngine(),
 		Withholds: s.withholds, Observer: s.commands, RelayReply: s.relayReply,
 	}, sp)

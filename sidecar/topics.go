@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
@@ -62,9 +64,9 @@ func (s *Sidecar) ordersByOrigin(topic string) bool {
 		slices.ContainsFunc(s.lanes.Readers(topic), func(upstream string) bool { return features[upstream].Replays })
 }
 
-// originQueue is the engine's broker.Options.OriginQueue.
-func (k *topicKeeper) originQueue(topic string, edge []byte) (id int32, ok bool, err error) {
-	return k.counts.keys.OriginQueue(topic, edge)
+// requestQueue is the engine's broker.Options.RequestQueue.
+func (k *topicKeeper) requestQueue(topic string, properties []byte) (id int32, ok bool, err error) {
+	return k.counts.keys.OriginQueue(topic, origin.Of(properties), func() string { return httpapi.SeriesOf(properties) })
 }
 
 // run maintains the topics until ctx ends.

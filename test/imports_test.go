@@ -83,7 +83,7 @@ var neighbours = map[string][]string{
 	"internal/rocketmq/handler":           {"remoting"},
 	"internal/delivery/httpforward":       {"internal/net/link"},
 	"internal/props/mqttprops":            {"internal/props/httpprops"},
-	"internal/delivery/httpapi":           {"protocol/message"},
+	"internal/delivery/httpapi":           {"internal/props/httpprops", "internal/props/origin", "protocol/message"},
 	"internal/delivery/template":          {"internal/props/origin", "protocol/cargo", "protocol/message"},
 	"internal/props/origin":               {"protocol/cargo", "protocol/message"},
 	"internal/delivery/forward":           {"internal/delivery/fetch", "internal/fleet"},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -26,6 +27,7 @@ type blocker struct {
 	cursor    *spool.Cursor
 	track     int
 	offset    int64
+	series    string // of a relayed request that the upstream replays; may be empty
 
 	via     *scheduler // of its last attempt
 	reason  string
@@ -66,6 +68,12 @@ func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset i
 		forwarder: f, cursor: f.cursor, track: t.track, offset: offset,
 		via: t.entry.scheduler, since: before.since, sentAt: before.sentAt, refused: r.Blocked != nil,
 	}
+	b.series = before.series
+	if before.via != b.via && t.sender.Replays {
+		if m, _ := f.readOne(offset); m != nil { // the next attempt reports a read error
+			b.series = httpapi.SeriesOf(m.Properties)
+		}
+	}
 	b.paused = forward.RetryAfter(r.Err) > 0 || before.paused && before.via == b.via && errors.Is(r.Err, forward.ErrRestart)
 	if !t.looksAhead {
 		b.sentAt = later(b.sentAt, t.sentAt)
@@ -85,6 +93,9 @@ func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset i
 	case !b.refused:
 		b.overdue = b.since.Add(stallAfter)
 		b.suspect = errors.Is(r.Err, forward.ErrUnanswered) || !forward.Forbidden(r.Err) && health.Remedy(b.reason) == ""
+		if b.series != "" && f.lane.lastAccepted().After(b.since) { // the same login works for other series
+			b.suspect = true
+		}
 		return b
 	case r.Blocked.OthersPass: // it needs no operator
 		b.overdue, b.suspect = b.since.Add(stallAfter), true
@@ -98,6 +109,11 @@ func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset i
 		}
 	}
 	return b
+}
+
+// lastAccepted returns when an upstream last accepted a message of the lane, or else when the lanes were opened.
+func (l *lane) lastAccepted() time.Time {
+	return l.set.opened.Add(time.Duration(l.acceptedAfter.Load()))
 }
 
 // blocks reports whether the message is still the first of its track. b may be nil.
@@ -122,7 +138,7 @@ func (f *forwarder) currentBlockers() []*blocker {
 // can send others, or if a message of its topic has been delivered since, which may show them to be at fault.
 func (f *forwarder) exhaustedAt() (sentAt time.Time) {
 	at, end := f.snapshot(), f.queue.DispatchedMax()
-	accepted := f.lane.set.opened.Add(time.Duration(f.lane.acceptedAfter.Load()))
+	accepted := f.lane.lastAccepted()
 	for track, b := range at.blockers {
 		switch {
 		case at.cursor == nil || at.spanFrom(track, 0, end).empty():

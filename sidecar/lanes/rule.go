@@ -66,7 +66,7 @@ func (r *rule) wants(properties []byte) bool {
 			return false
 		}
 	}
-	return r.Selector == nil || r.Selector.Match(properties)
+	return r.Selects(properties)
 }
 
 type rules []*rule

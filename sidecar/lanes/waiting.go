@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/lanerule"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/internal/text/shell"
 )
 
@@ -36,6 +38,9 @@ type WaitingMessage struct {
 	Reason  string    `json:"reason"`            // the server's last response, or the error
 	Overdue bool      `json:"overdue,omitempty"` // the problems name it
 	Command string    `json:"command,omitempty"` // makes it a dead letter
+	Series  string    `json:"series,omitempty"`  // of a relayed request, between the marks of a quotation
+
+	dropAdvice string // how to drop the series
 }
 
 // Location returns the topic, queue and offset for people.
@@ -60,8 +65,21 @@ func (b *blocker) describe() WaitingMessage {
 	q := b.forwarder.queue
 	return WaitingMessage{
 		Topic: q.Topic(), Queue: q.ID(), Offset: b.offset, Since: clock.Redate(b.since), Reason: b.reason,
-		Command: b.forwarder.skipCommand(b.offset),
+		Command: b.forwarder.skipCommand(b.offset), Series: redact.Quote(b.series), dropAdvice: b.dropAdvice(),
 	}
+}
+
+// dropAdvice returns how to drop all requests of the blocker's series, or "" if it has none.
+func (b *blocker) dropAdvice() string {
+	r := b.forwarder.lane.route.Load()
+	if b.series == "" || r == nil {
+		return ""
+	}
+	filter := lanerule.WithoutSeries(b.series)
+	if r.Filter != "" {
+		return "put the filter of its route in parentheses, and add " + redact.Quote("AND ("+filter+")")
+	}
+	return "give its route the filter " + redact.Quote(filter)
 }
 
 // skipCommand returns the command line that makes one message of the queue a dead letter.
@@ -138,6 +156,7 @@ func allExhaustedAt(blockers []*blocker, backlog int64) time.Time {
 // withWaiting names the overdue messages of an upstream in the problems that report their failure: that of the upstream,
 // or else of their lane. It adds a problem only where there is neither.
 func withWaiting(found health.List, u *UpstreamStatus) health.List {
+	byProblem := map[int][]WaitingMessage{}
 	for _, m := range u.Waiting.Messages {
 		if !m.Overdue {
 			continue
@@ -150,15 +169,32 @@ func withWaiting(found health.List, u *UpstreamStatus) health.List {
 			i = len(found)
 			found.Addf(messageWaiting, route, "upstream %s does not accept a message of %s, so its queue waits: %s", u.Name, m.Topic, m.Reason)
 		}
-		if found[i].Command == "" {
-			found[i].Fix += " Only if the server will never accept the message at " + m.Location() + ", make it a dead letter."
-			if u.Waiting.Count > 1 && !strings.Contains(found[i].Cause, m.Reason) {
-				found[i].Fix += " Its own error is: " + m.Reason
-			}
-			found[i].Command = m.Command
+		byProblem[i] = append(byProblem[i], m)
+	}
+	for i, messages := range byProblem {
+		p, m := &found[i], messages[0]
+		p.Fix += seriesAdvice(messages) + " Only if the server will never accept the message at " + m.Location() + ", make it a dead letter."
+		if u.Waiting.Count > 1 && !strings.Contains(p.Cause, m.Reason) {
+			p.Fix += " Its own error is: " + m.Reason
 		}
+		p.Command = m.Command
 	}
 	return found
+}
+
+// seriesAdvice returns sentences that name the series of waiting messages, and say how to drop the first.
+func seriesAdvice(messages []WaitingMessage) (advice string) {
+	for _, m := range messages {
+		series := "The series " + m.Series + " of topic " + m.Topic
+		switch {
+		case m.dropAdvice == "", strings.Contains(advice, series+" "):
+		case advice == "":
+			advice = " " + series + " waits. To drop all its requests, now and in future, " + m.dropAdvice + "."
+		default:
+			advice += " " + series + " waits too."
+		}
+	}
+	return advice
 }
 
 // blocked returns an error if all that the drain still waits for is behind messages that were refused during it, and

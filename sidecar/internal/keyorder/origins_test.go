@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -14,8 +15,12 @@ import (
 
 const shared = -1
 
+func named(series string) func() string { return func() string { return series } }
+
+// queueOf takes an edge, which a space and a series may follow.
 func (f *fixture) queueOf(edge string) int32 {
-	id, ok, err := f.OriginQueue(topic, []byte(edge))
+	origin, series, _ := strings.Cut(edge, " ")
+	id, ok, err := f.OriginQueue(topic, []byte(origin), named(series))
 	if err != nil {
 		f.t.Error(err)
 	}
@@ -128,7 +133,7 @@ func TestEdgeGetsNoQueueThatCannotBeSaved(t *testing.T) {
 	f.o.Suspended = func() error { return spool.ErrSuspended }
 	f.reopen()
 	f.wantQueue("a", 4)
-	_, _, err := f.OriginQueue(topic, []byte("b"))
+	_, _, err := f.OriginQueue(topic, []byte("b"), named(""))
 	if !errors.Is(err, spool.ErrSuspended) {
 		t.Errorf("the error is %v", err)
 	}

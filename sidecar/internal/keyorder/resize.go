@@ -50,11 +50,12 @@ func (t *Table) Fixed(topic string) bool {
 }
 
 // MayGrow reports whether nothing depends on a topic's queue count yet. RocketMQ clients hash keys over the count, so
-// growth would move their keys, or part them from the same keys of other inputs.
+// growth would move their keys, or part them from the same keys of other inputs. The queues of series begin where
+// the write queues end.
 func (t *Table) MayGrow(topic string) bool {
 	_, announced := t.announced.Load(topic)
 	r := t.rows.View().Get(topic)
-	return !announced && (r == nil || !r.Fixed && !r.Announced && len(r.Keys) == 0)
+	return !announced && (r == nil || !r.Fixed && !r.Announced && len(r.Keys) == 0 && r.Origins == nil)
 }
 
 // EndGrowth must be called before a topic's queue count is read for a RocketMQ client. It waits for the disk at a

@@ -2,7 +2,7 @@
 //
 // Keys that the sidecar hashes stay in their queue (keys.go). RocketMQ clients hash keys
 // themselves, so messages stored after a change are forwarded after the older ones (barrier.go).
-// The relayed requests of each edge get a queue of their own (origins.go).
+// The relayed requests of each edge and series get a queue of their own (origins.go).
 package keyorder
 
 import (
@@ -31,7 +31,7 @@ type Options struct {
 	// DefaultQueues is the queue count of a topic that is created while its upstream is unknown.
 	DefaultQueues int
 	Logger        *slog.Logger
-	// ByOrigin reports whether the settings of a topic call for a queue for each edge.
+	// ByOrigin reports whether the settings of a topic call for a queue for each edge and series.
 	ByOrigin func(topic string) bool
 	// Suspended returns an error while syncs of FS wait for a missing slave. It is nil without replication.
 	Suspended func() error
