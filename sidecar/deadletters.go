@@ -4,7 +4,9 @@ import (
 	"context"
 	"net/netip"
 	"path/filepath"
+	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
@@ -20,6 +22,9 @@ func (s *forwarding) openLetters(o Options) (err error) {
 		},
 		SendHeld: func(ctx context.Context, upstream string, batch []message.Message) (int, error) {
 			return s.lanes.SendHeld(ctx, upstream, batch)
+		},
+		SendTrial: func(ctx context.Context, upstream string, batch []message.Message) (int, error) {
+			return s.lanes.Retry(ctx, upstream, batch)
 		},
 		Publish: func(ctx context.Context, topic string, notice message.Message) error {
 			if err := s.ensureTopic(topic); err != nil {
@@ -37,6 +42,14 @@ func (s *forwarding) openLetters(o Options) (err error) {
 			return s.streams.Lost(ctx, streams.Gap{
 				Topic: l.Topic, Queue: l.Queue, From: l.From, To: l.To, Bytes: l.Bytes, Upstream: l.Upstream, Cause: streams.DeadLetter,
 			})
+		},
+		MayRetry: func(topic string, stored time.Time) bool {
+			p := s.policy(topic)
+			return p.Order != streams.LatestWins && (p.TTL == 0 || time.Since(stored) < p.TTL)
+		},
+		Late: func(l deadletters.Loss) {
+			source := forward.Source{Topic: l.Topic, Queue: int(l.Queue)}
+			(*forward.Ledger)(s.edge.Ledger(l.Upstream)).Report(source, l.From, l.To, forward.CauseReordered)
 		},
 		Expendable: func(topic string) bool { return s.streams.Of(topic).Policy().WhenFull == streams.DropOldest },
 	})

@@ -58,7 +58,7 @@ func (s *forwarding) laneOptions(o Options) lanes.Options {
 		Settings: lanes.Settings{Rules: o.Lanes, Upstreams: o.Upstreams},
 		Dir:      filepath.Join(o.Dir, "lanes"), FS: o.FS, Logger: o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
 		Streams: s.streams, Policy: s.policy, GaveUp: s.streams.GaveUp, Letters: s.letters, Defer: s.letters.Defer,
-		Ledger: s.edge.Ledger, CopyAt: s.edge.CopyAt,
+		Reject: s.letters.Reject, LeftoverSpace: s.letters.HasLeftoverSpace, Ledger: s.edge.Ledger, CopyAt: s.edge.CopyAt,
 		Accepted: func() int64 { return s.engine.Totals().Stored },
 		Report: func() (health.List, undelivered.Summary) {
 			r := s.monitor.Snapshot()

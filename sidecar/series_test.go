@@ -95,20 +95,17 @@ var advisedFilter = regexp.MustCompile(`(?:the filter|and add) «([^»]*)»`)
 
 func TestStatusSaysHowToDropARefusedSeries(t *testing.T) {
 	fixture.Slow(t)
-	// A refused request may become a dead letter while others of its own topic get through, except after 401.
-	for status, c := range map[int]struct{ quietTopic, filter string }{
-		http.StatusUnauthorized:    {"hooks", ""},
-		http.StatusNotFound:        {"other", ""},
-		http.StatusTooManyRequests: {"other", "site IS NULL OR site = 'a'"},
+	for status, filter := range map[int]string{
+		http.StatusUnauthorized: "", http.StatusNotFound: "", http.StatusTooManyRequests: "site IS NULL OR site = 'a'",
 	} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				server := startTenantServer(t, status)
-				edge := start(t, t.TempDir(), httpUpstream(server.url), slowRetries(func(s *setup) { s.Lanes[0].Filter = c.filter }))
+				edge := start(t, t.TempDir(), httpUpstream(server.url), slowRetries(func(s *setup) { s.Lanes[0].Filter = filter }))
 				const n = 15
 				for i := range n {
 					edge.pushLine("hooks", refusedTenant, i)
-					edge.pushLine(c.quietTopic, "quiet", i)
+					edge.pushLine("hooks", "quiet", i)
 					time.Sleep(10 * time.Second)
 				}
 				const series = "«/loki/api/v1/push;X-Scope-OrgID=it%27s%20%C2%ABnoisy%C2%BB»"
@@ -124,8 +121,8 @@ func TestStatusSaysHowToDropARefusedSeries(t *testing.T) {
 
 				next := edge.sidecar.Settings()
 				next.Lanes = slices.Clone(next.Lanes)
-				if next.Lanes[0].Filter = advice[1]; c.filter != "" {
-					next.Lanes[0].Filter = "(" + c.filter + ") " + advice[1]
+				if next.Lanes[0].Filter = advice[1]; filter != "" {
+					next.Lanes[0].Filter = "(" + filter + ") " + advice[1]
 				}
 				sure(edge.sidecar.Check(next))
 				edge.sidecar.Apply(next)

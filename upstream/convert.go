@@ -76,7 +76,7 @@ func publicBatch(b forward.Batch) Batch {
 
 func coreError(err error) error {
 	if rejected, ok := errors.AsType[*RejectedError](err); ok {
-		return (*forward.RejectedError)(rejected)
+		return &forward.RejectedError{Reason: rejected.Reason, NotBefore: rejected.NotBefore}
 	}
 	if after := RetryAfter(err); after > 0 {
 		return &forward.BusyError{After: after, Err: err}
@@ -86,7 +86,7 @@ func coreError(err error) error {
 
 func publicError(err error) error {
 	if rejected := forward.Rejection(err); rejected != nil {
-		return (*RejectedError)(rejected)
+		return &RejectedError{Reason: rejected.Reason, NotBefore: rejected.NotBefore}
 	}
 	if after := forward.RetryAfter(err); after > 0 {
 		return &BusyError{After: after, Err: err}

@@ -206,5 +206,5 @@ type RejectedError struct {
 }
 
 func (e *RejectedError) Error() string {
-	return (*forward.RejectedError)(e).Error()
+	return (&forward.RejectedError{Reason: e.Reason}).Error()
 }

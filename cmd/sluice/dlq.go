@@ -146,6 +146,9 @@ func letterReason(l *deadletters.Letter) string {
 	if l.State == deadletters.Delayed {
 		return "due at " + l.Due.Format(time.RFC3339)
 	}
+	if time.Now().Before(l.RetryUntil) {
+		return "tried again until " + l.RetryUntil.Format(time.RFC3339) + ": " + l.Reason
+	}
 	return cmp.Or(l.Reason, "-")
 }
 

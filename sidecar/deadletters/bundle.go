@@ -35,7 +35,7 @@ func (s *Store) SetAside(ctx context.Context, upstream string, ms []message.Mess
 		err = s.makeRoomLocked(ctx, h.Bytes)
 	}
 	if err == nil {
-		err = s.addLocked(&entry{h, bundled}, records)
+		err = s.addLocked(&entry{header: h, stage: bundled}, records)
 	}
 	if err == nil {
 		s.bundledAt = time.Now()
@@ -113,7 +113,8 @@ func (s *Store) unpackLocked(ctx context.Context, e *entry, n int) error {
 		n--
 		h, record, err := bundleOf(e.Upstream, ms[:1])
 		if err == nil {
-			err = s.addLocked(&entry{h, waiting}, record)
+			h.Leftover, h.RetryUntil = e.Leftover, e.RetryUntil
+			err = s.addLocked(&entry{header: h, stage: waiting}, record)
 		}
 		if err != nil {
 			return err
@@ -128,15 +129,8 @@ func (s *Store) repackLocked(e *entry, rest []message.Message) error {
 	if err != nil {
 		return err
 	}
-	h.ID = e.ID
-	err = s.folder.write(h, bundled, records)
-	if err != nil { // the file may have been replaced all the same
-		if saved, _, _ := s.folder.header(e.ID, bundled); saved.Sum != h.Sum {
-			return err
-		}
-	}
-	s.update(func() { e.header, s.index.bytes = h, s.index.bytes+h.Bytes-e.Bytes })
-	return err
+	h.ID, h.Leftover, h.RetryUntil = e.ID, e.Leftover, e.RetryUntil
+	return s.rewriteLocked(e, h, records)
 }
 
 // foldLocked frees places by making a bundle of refused letters, and reports whether it did. A power cut can leave both
@@ -154,11 +148,12 @@ func (s *Store) foldLocked() (ok bool, err error) {
 	}
 	slices.SortFunc(ms, func(a, b message.Message) int { return cmp.Compare(a.QueueOffset, b.QueueOffset) })
 	h, records, err := bundleOf(letters[0].Upstream, ms)
+	h.Leftover, h.RetryUntil = letters[0].Leftover, letters[0].RetryUntil
 	written := func(e *entry) bool {
 		return e.stage == folded && e.queue() == h.queue() && e.origin() == h.origin() && e.Sum == h.Sum
 	}
 	if err == nil && !slices.ContainsFunc(s.index.letters, written) { // by an attempt that could not remove the letters
-		err = s.addLocked(&entry{h, folded}, records)
+		err = s.addLocked(&entry{header: h, stage: folded}, records)
 	}
 	if err == nil {
 		err = s.removeLocked(letters)
@@ -166,13 +161,19 @@ func (s *Store) foldLocked() (ok bool, err error) {
 	return err == nil, err
 }
 
-// foldableLocked returns the oldest refused letters of the queue that has most. None blocks a key, and their lane
+// A class is the letters of a queue that may share a bundle.
+type class struct {
+	queue
+	leftover, retried bool
+}
+
+// foldableLocked returns the oldest refused letters of the class that has most. None blocks a key, and their lane
 // cannot bring them again.
 func (s *Store) foldableLocked() (most []*entry) {
-	letters, bytes, starts := map[queue][]*entry{}, map[queue]int64{}, s.laneStarts()
+	letters, bytes, starts := map[class][]*entry{}, map[class]int64{}, s.laneStarts()
 	for _, e := range s.index.letters {
-		q := e.queue()
-		if e.stage != parked || e.Line != "" || e.Offset >= starts[q] || len(letters[q]) == maxFolded || bytes[q]+e.Bytes > maxFoldedBytes {
+		q := class{e.queue(), e.Leftover, !e.RetryUntil.IsZero()}
+		if e.stage != parked || e.sendable() || e.Line != "" || e.Offset >= starts[q.queue] || len(letters[q]) == maxFolded || bytes[q]+e.Bytes > maxFoldedBytes {
 			continue
 		}
 		letters[q], bytes[q] = append(letters[q], e), bytes[q]+e.Bytes

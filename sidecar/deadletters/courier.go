@@ -8,8 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -23,10 +25,13 @@ func (e *entry) source() string { return fmt.Sprintf("%s/%s/%d", e.Upstream, e.T
 
 // deliver sends the letters of one upstream that are free to go, until ctx ends.
 func (s *Store) deliver(ctx context.Context, name string) {
+	var schedule retries
 	for failures := 0; ctx.Err() == nil; {
 		changed := s.changes()
 		due, failed := s.releaseDue(name)
 		unpack, err := s.unpack(ctx, name)
+		failed = cmp.Or(err, failed)
+		trials, err := s.startRetries(name, &schedule)
 		failed = cmp.Or(err, failed)
 		for _, e := range s.fronts(name) {
 			failed = cmp.Or(s.fly(ctx, e), failed)
@@ -46,6 +51,7 @@ func (s *Store) deliver(ctx context.Context, name string) {
 		case <-again:
 		case <-due:
 		case <-unpack:
+		case <-trials:
 		}
 	}
 }
@@ -56,7 +62,7 @@ func (s *Store) fronts(name string) map[string]entry {
 	defer s.mu.RUnlock()
 	fronts := map[string]entry{}
 	for e, state := range s.index.each {
-		if state == Replaying && e.stage == waiting && e.Upstream == name {
+		if e.goes(state) && e.Upstream == name {
 			fronts[e.source()] = *e
 		}
 	}
@@ -69,7 +75,8 @@ func (s *Store) fronts(name string) map[string]entry {
 //	the flight is in the ledger    it is sent after the start
 //	it is sent                     it is sent again, with the same sequences
 //	accepted letters are done      the rest of it is sent
-//	a refused one has left it      that one is tried once more, in a new flight
+//	a refused one is rewritten     the rest of the flight is sent, that one without what is stored
+//	it has left the flight         it is tried once more, in a new flight
 //	the refused one is parked      the rest is sent, but for those that it blocks
 func (s *Store) fly(ctx context.Context, front entry) error {
 	letters, batch, err := s.board(ctx, &front)
@@ -80,9 +87,10 @@ func (s *Store) fly(ctx context.Context, front entry) error {
 
 	s.disk.Lock()
 	defer s.disk.Unlock()
-	gone := func(e *entry) bool { return e.stage != waiting } // dropped meanwhile
+	gone := func(e *entry) bool { return !e.sendable() } // dropped meanwhile
 	s.tally(front.Upstream, func(u *UpstreamStatus) { u.Replayed += int64(accepted) })
-	if err := s.moveLocked(done, slices.DeleteFunc(letters[:accepted], gone)...); err != nil {
+	delivered := slices.DeleteFunc(letters[:accepted], gone)
+	if err := cmp.Or(s.noteDeliveredLocked(delivered), s.moveLocked(done, delivered...)); err != nil {
 		return err
 	}
 	if accepted == len(batch) {
@@ -93,7 +101,7 @@ func (s *Store) fly(ctx context.Context, front entry) error {
 		if !rejected.NotBefore.IsZero() {
 			return s.deferAgainLocked(letters[accepted], rejected.NotBefore)
 		}
-		return s.refuseAgainLocked(letters[accepted], rejected.Reason)
+		return s.refuseAgainLocked(ctx, letters[accepted], cmp.Or(forward.Rejection(sendErr), &forward.RejectedError{Reason: rejected.Reason}))
 	}
 	return cmp.Or(sendErr, upstream.ErrUnavailable)
 }
@@ -105,6 +113,9 @@ func (s *Store) senderOf(letters []*entry) func(context.Context, string, []messa
 	held := func(e *entry) bool { return e.Refusals == 0 && (e.Line != "" || !e.Due.IsZero()) }
 	if s.o.SendHeld != nil && slices.ContainsFunc(letters, held) {
 		return s.o.SendHeld
+	}
+	if s.o.SendTrial != nil && !slices.ContainsFunc(letters, func(e *entry) bool { return e.retry != onTrial }) {
+		return s.o.SendTrial
 	}
 	return s.o.Send
 }
@@ -140,7 +151,7 @@ func (s *Store) board(ctx context.Context, front *entry) (letters []*entry, batc
 func (s *Store) planLocked(front *entry) (*flight, []*entry) {
 	var ready []*entry
 	for e, state := range s.index.each {
-		if state == Replaying && e.stage == waiting && e.queue() == front.queue() {
+		if e.goes(state) && e.queue() == front.queue() {
 			ready = append(ready, e)
 		}
 	}
@@ -183,18 +194,66 @@ func (s *Store) leaveFlightLocked(e *entry) error {
 	return nil
 }
 
-// refuseAgainLocked parks a letter of a flight.
-func (s *Store) refuseAgainLocked(e *entry, reason string) error {
-	if err := s.leaveFlightLocked(e); err != nil {
-		return err
-	}
+// refuseAgainLocked parks a letter of a flight, without the records that the upstream has now stored.
+func (s *Store) refuseAgainLocked(ctx context.Context, e *entry, r *forward.RejectedError) error {
 	m, record, err := s.folder.read(e)
 	if err != nil {
 		return err
 	}
-	s.update(func() { e.refuse(reason) })
-	_ = s.folder.write(e.header, e.stage, record) // on a full disk the file keeps its earlier reason
+	if err := s.keepBadLocked(ctx, e.Upstream, &m, r); err != nil || !e.sendable() { // it may have given its place to those
+		return err
+	}
+	h := e.header
+	switch {
+	case !r.Retry:
+		h.RetryUntil = time.Time{}
+	case h.Refusals == 0 && h.RetryUntil.IsZero():
+		h.RetryUntil = s.retryUntil(&h)
+	}
+	h.refuse(r.Reason)
+	if r.Content != nil {
+		err = s.replaceContentLocked(e, h, r.Content.Of(&m))
+	} else {
+		unchanged := e.retry != notRetried && h.RetryUntil.Equal(e.RetryUntil)
+		s.update(func() { e.header = h })
+		if !unchanged {
+			_ = s.folder.write(h, e.stage, record) // on a full disk the file keeps its earlier reason
+		}
+	}
+	if err == nil {
+		err = s.leaveFlightLocked(e)
+	}
+	if err != nil {
+		return err
+	}
+	if e.retry != notRetried {
+		s.update(func() { e.retry = notRetried })
+		s.wake()
+		return nil
+	}
 	s.o.Logger.Warn("the upstream refuses a replayed message; it stays a dead letter",
 		"upstream", e.Upstream, "topic", e.Topic, "letter", e.ID, "reason", redact.Quote(e.Reason))
 	return s.moveLocked(s.stageOfRefused(&m), e)
+}
+
+// replaceContentLocked gives a letter another message, durably. That may stand for later letters of its flight too.
+func (s *Store) replaceContentLocked(e *entry, h header, m *message.Message) error {
+	record, err := message.AppendRecord(nil, m, false)
+	if err != nil {
+		return err
+	}
+	h.Bytes, h.Sum = int64(len(record)), segment.Checksum(record)
+	return s.rewriteLocked(e, h, record)
+}
+
+// rewriteLocked replaces the file of a letter.
+func (s *Store) rewriteLocked(e *entry, h header, records []byte) error {
+	err := s.folder.write(h, e.stage, records)
+	if err != nil { // the file may have been replaced all the same
+		if saved, _, _ := s.folder.header(e.ID, e.stage); saved.Sum != h.Sum {
+			return err
+		}
+	}
+	s.update(func() { s.index.replace(e, h) })
+	return err
 }

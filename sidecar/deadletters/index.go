@@ -25,7 +25,14 @@ const (
 type entry struct {
 	header
 	stage stage
+	retry retry
 }
+
+// sendable reports whether the letter is part of a flight if nothing before it in its line is refused.
+func (e *entry) sendable() bool { return e.stage == waiting || e.retry != notRetried }
+
+// goes reports whether a letter in a state is free to be sent.
+func (e *entry) goes(state State) bool { return e.sendable() && state != Held }
 
 func (e *entry) refused() bool {
 	return e.stage == unannounced || e.stage == parked || e.stage == folded
@@ -71,6 +78,24 @@ type index struct {
 	done    []*entry
 	shelves map[route]shelf
 	bytes   int64 // of letters
+
+	leftovers     int
+	leftoverBytes int64
+}
+
+// count adds a letter to the totals, or with a sign of -1 removes it.
+func (x *index) count(e *entry, sign int) {
+	x.bytes += int64(sign) * e.Bytes
+	if e.Leftover {
+		x.leftovers, x.leftoverBytes = x.leftovers+sign, x.leftoverBytes+int64(sign)*e.Bytes
+	}
+}
+
+// replace gives a letter that is not done another header.
+func (x *index) replace(e *entry, h header) {
+	x.count(e, -1)
+	e.header = h
+	x.count(e, 1)
 }
 
 func (x *index) add(e *entry) {
@@ -87,7 +112,7 @@ func (x *index) add(e *entry) {
 		return
 	}
 	x.letters = append(x.letters, e)
-	x.bytes += e.Bytes
+	x.count(e, 1)
 	if e.Line != "" {
 		sh.lines[e.line()] = append(sh.lines[e.line()], e)
 	}
@@ -97,7 +122,7 @@ func (x *index) add(e *entry) {
 func (x *index) finish(e *entry) {
 	same := func(other *entry) bool { return other == e }
 	x.letters, x.done = slices.DeleteFunc(x.letters, same), append(x.done, e)
-	x.bytes -= e.Bytes
+	x.count(e, -1)
 	lines := x.shelves[e.route()].lines
 	if rest := slices.DeleteFunc(lines[e.line()], same); len(rest) > 0 {
 		lines[e.line()] = rest

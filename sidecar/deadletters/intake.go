@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -24,13 +25,7 @@ const drainPatience = 5 * time.Second
 // Parking it again changes nothing. With a key that is not nil, Hold from now on
 // takes the later messages of the same queue and key. Neither m nor key is kept.
 func (s *Store) Park(ctx context.Context, upstream string, m *message.Message, key []byte, reason string) error {
-	s.disk.Lock()
-	defer s.disk.Unlock()
-	if s.index.judge(upstream, m, key) == taken {
-		return nil
-	}
-	defer s.wake()
-	return s.takeLocked(ctx, upstream, m, key, s.stageOfRefused(m), func(h *header) { h.refuse(reason) })
+	return s.Reject(ctx, upstream, m, key, &forward.RejectedError{Reason: reason})
 }
 
 // Concerns tells whether Hold has to be asked about the messages of a topic. It never waits for the disk.
@@ -105,7 +100,7 @@ func (s *Store) takeLocked(ctx context.Context, upstream string, m *message.Mess
 	if err := s.makeRoomLocked(ctx, int64(len(record))); err != nil {
 		return err
 	}
-	e := &entry{headerOf(upstream, m, key, record), at}
+	e := &entry{header: headerOf(upstream, m, key, record), stage: at}
 	describe(&e.header)
 	return s.addLocked(e, record)
 }

@@ -39,6 +39,10 @@ type Letter struct {
 	Due       time.Time `json:"due,omitzero"`   // of a letter that is or was delayed
 	More      int       `json:"more,omitempty"` // further messages in a bundle
 	Last      int64     `json:"last,omitempty"` // offset of the last of them
+	// Leftover means that the upstream has stored the rest of its request.
+	Leftover bool `json:"leftover,omitempty"`
+	// RetryUntil is set for a letter that is tried again without an operator.
+	RetryUntil time.Time `json:"retry_until,omitzero"`
 }
 
 // Contents is a letter with its message, as the producer sent it.

@@ -32,7 +32,7 @@ func ReadLetters(dir string, f func(Letter, *message.Message) error) (damagedLet
 			if h, _, err := from.header(id, at); err != nil {
 				damagedLetters++
 			} else {
-				x.add(&entry{h, at})
+				x.add(&entry{header: h, stage: at})
 			}
 		}
 	}

@@ -25,6 +25,7 @@ type UpstreamStatus struct {
 	Held        int    `json:"held"`
 	Replaying   int    `json:"replaying"`
 	Delayed     int    `json:"delayed"`
+	Retrying    int    `json:"retrying,omitempty"` // refused ones that are tried again without an operator
 	BlockedKeys int    `json:"blocked_keys"`
 	Replayed    int64  `json:"replayed"`             // delivered since the start
 	Dropped     int64  `json:"dropped"`              // given up since the start
@@ -48,6 +49,9 @@ func (s *Store) Status() Status {
 		switch u := all.of(e.Upstream); state {
 		case Refused:
 			u.Refused += 1 + e.More
+			if s.mayRetry(e) {
+				u.Retrying += 1 + e.More
+			}
 		case Held:
 			u.Held++
 		case Replaying:
@@ -99,7 +103,9 @@ func (s Status) Problems() []health.Problem {
 		found.Addf(deadLettersFull, "", "there is no room for more dead letters, so a route waits")
 	}
 	for _, u := range s.Upstreams {
-		if u.Refused > 0 && u.Held == 0 {
+		if u.Retrying > 0 && u.Held == 0 {
+			found.Addf(deadLetters, u.Upstream, "dead letters of upstream %s: %d, of which %d are tried again by themselves", u.Upstream, u.Refused, u.Retrying)
+		} else if u.Refused > 0 && u.Held == 0 {
 			found.Addf(deadLetters, u.Upstream, "dead letters of upstream %s: %d", u.Upstream, u.Refused)
 		} else if u.Refused > 0 {
 			found.Addf(deadLetters, u.Upstream, "dead letters of upstream %s: %d refused, %d held behind them", u.Upstream, u.Refused, u.Held)

@@ -47,6 +47,8 @@ type Options struct {
 	Send func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
 	// SendHeld, if not nil, replaces Send for messages that have only waited: behind a blocked key, or for their due time.
 	SendHeld func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
+	// SendTrial, if not nil, replaces Send for the letters that find out whether retries may succeed; see MayRetry.
+	SendTrial func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
 	// Publish stores a notice in a local topic, durably.
 	Publish func(ctx context.Context, topic string, notice message.Message) error
 	// Lost accounts, durably, for messages that will never reach their upstream.
@@ -55,6 +57,10 @@ type Options struct {
 	Expendable func(topic string) bool
 	// Cursors tells where lanes begin after a crash.
 	Cursors func() []spool.CursorInfo
+	// MayRetry, if not nil, reports whether a message that a topic stored at some time may arrive late without an operator's order.
+	MayRetry func(topic string, stored time.Time) bool
+	// Late, if not nil, is told of the messages that have arrived in that way.
+	Late func(Loss)
 }
 
 // A Store keeps dead letters. Its methods may be called concurrently.
@@ -140,7 +146,7 @@ func (s *Store) loadLetter(id int64, at stage) error {
 	} else if err != nil {
 		return err
 	}
-	s.index.add(&entry{h, at})
+	s.index.add(&entry{header: h, stage: at})
 	return nil
 }
 
@@ -217,7 +223,7 @@ func (s *Store) moveLocked(to stage, letters ...*entry) error {
 			return err
 		}
 		s.update(func() {
-			if e.stage = to; to == done {
+			if e.stage, e.retry = to, notRetried; to == done {
 				s.index.finish(e)
 				s.full = false
 			}

@@ -56,7 +56,7 @@ func (l *lane) needsWitness() bool {
 func (f *forwarder) trackExhaustion(t *transmission, r forward.Result) {
 	switch {
 	case t.policy.Poison == streams.BlockKey, t.policy.Order == streams.LatestWins:
-	case r.Probed != nil && r.Probed.Stored:
+	case r.Probed != nil && r.Probed.Passed:
 		f.lane.exhaustedAfter.Store(0)
 	case r.Blocked != nil && r.Blocked.Exhausted:
 		f.lane.exhaustedAfter.Store(int64(time.Since(f.lane.set.opened)))

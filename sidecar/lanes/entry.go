@@ -14,6 +14,8 @@ type client interface {
 	wake()
 	// use sends one batch, or none. It runs on a goroutine of its own.
 	use(ctx context.Context, t *transmission)
+	// ownsQueue reports whether the client's messages are from a queue that Options.Independent names.
+	ownsQueue() bool
 }
 
 // An entry is one client's state in one scheduler. All but the first three fields are guarded by the
@@ -37,6 +39,7 @@ type entry struct {
 	compression          float64     // factor by which its last batch has shrunk; 0 if unknown
 	largeBytes           int64       // of the message that it has last held back; see cutMessage
 	serial               bool        // the sender has waited for the result of its last batch, so its batches do not overlap
+	trial                bool        // see demand
 	fallback             bool        // a failover upstream serves the client meanwhile
 
 	window     *forward.Window // nil unless it has been independent
@@ -47,6 +50,7 @@ type entry struct {
 type demand struct {
 	class
 	live, backlog bool
+	trial         bool // see forward.Batch.Once
 
 	// For the pace of backlogs.
 	unsent      int64 // see forwarder.unsent
@@ -115,7 +119,7 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.changed.Notify()
-	e.fallback = fallback
+	e.fallback, e.trial = fallback, d.trial
 	rest = max(s.cut.pause(e.largeBytes), e.restUntil.Sub(now), e.quietUntil.Sub(now))
 	if e.retry != nil && s.outage == nil {
 		rest = max(rest, s.retryAtLocked(e.retry, e).Sub(now))

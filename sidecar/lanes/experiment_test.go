@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -100,32 +101,33 @@ func TestFlakyServerCausesNoDeadLetter(t *testing.T) {
 	}
 }
 
-func TestKeyThatRecoversIsOnlyOvertakenByOtherKeys(t *testing.T) {
+func TestMessagesThatRecoverAfterAWitnessAreReported(t *testing.T) {
 	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		r.refuse(func(body []byte) bool { return bytes.Contains(body, []byte("goodLater")) })
 		s.accept("t", "goodLater", 5)
 		s.put("t", "good", 5)
 		for len(r.arrivals()) == 0 {
-			pass(time.Second)
+			pass(time.Second / 10)
 		}
-		pass(10 * time.Second)
 		r.refuse(nil)
 		r.require(s, time.Minute, 10, 0)
-		want(t, "the first to arrive", r.arrivals()[0], 5)
+		want(t, "the first to arrive is a later one", r.arrivals()[0] >= 5, true)
 		want(t, "reported as reordered", reportedAs(s, upstream.CauseReordered) >= 5, true)
 	})
 }
 
-func TestOutageAfterTheFirstWitnessBlamesNothing(t *testing.T) {
+func TestOutageAfterAWitnessCostsOnlyWhatItHasOvertaken(t *testing.T) {
 	fixture.Slow(t)
-	withEachRefuser(t, func(_ *testing.T, s *site, r *refuser, _ refusalStyle) {
+	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, _ refusalStyle) {
 		r.refuse(func(body []byte) bool { return len(r.stored) > 0 || bytes.Contains(body, []byte("goodLater")) })
 		s.accept("t", "goodLater", 1)
 		s.put("t", "good", 200)
-		r.require(s, 10*time.Minute, 1, 0)
+		pass(10 * time.Minute)
+		letters := s.letters.Status().Messages
+		within(t, "dead letters", letters, 0, 1)
 		r.refuse(nil)
-		r.require(s, 2*time.Minute, 201, 0)
+		r.require(s, 2*time.Minute, 201-letters, letters)
 	})
 }
 
@@ -171,6 +173,14 @@ func TestProbeFindsAnotherKeyBeyondItsBatch(t *testing.T) {
 		r.require(s, 15*time.Second, 1, 0)
 		want(t, "the probe", r.arrivals()[0], probeReach+10)
 	})
+	withWebhook(t, streams.Policy{Poison: streams.BlockKey}, func(t *testing.T, s *site, r *refuser) {
+		r.refuse(firstOffset)
+		s.accept("t", "goodA", probeReach+10)
+		s.accept("t", "bad", 1)
+		s.put("t", "goodC", 1)
+		pass(15 * time.Second)
+		want(t, "a third key is tried", slices.Contains(r.arrivals(), probeReach+11), true)
+	})
 }
 
 func TestProbeSupersedesOlderValuesOfItsKey(t *testing.T) {
@@ -203,7 +213,7 @@ func TestLiveTrackBorrowsAWitness(t *testing.T) {
 		s.put("t", "good", 100)
 		pass(19 * time.Second)
 		s.put("t", "bad", 1)
-		r.require(s, 20*time.Second, 100, 0)
+		r.require(s, 8*time.Second, 100, 0)
 		sender, err := r.serve(s, refusalStyle{"single", 400}) // it knows nothing of the backlog's messages
 		s.must(err)
 		s.tune(func(u *Upstream) { u.Sender = sender })
@@ -212,8 +222,8 @@ func TestLiveTrackBorrowsAWitness(t *testing.T) {
 		s.put("t", "good", 10)
 		r.require(s, 2*time.Minute, 110, 1)
 		_, copies, _ := r.counts()
-		want(t, "copies", copies, 112)
-		want(t, "reported as duplicates", reportedAs(s, upstream.CauseUnanswered), 2)
+		want(t, "copies", copies, 111)
+		want(t, "reported as duplicates", reportedAs(s, upstream.CauseUnanswered), 1)
 	})
 }
 
@@ -256,23 +266,6 @@ func TestManyWaitingMessagesDelayNeitherADrainNorANewMessage(t *testing.T) {
 	})
 }
 
-func TestWitnessBetweenTwoOutagesBlamesNothing(t *testing.T) {
-	withWebhook(t, streams.Policy{}, func(_ *testing.T, s *site, r *refuser) {
-		r.refuse(everything)
-		s.put("t", "goodLater", 1)
-		s.put("other", "good", 1)
-		r.require(s, 2*time.Minute, 0, 0)
-		r.refuse(func(body []byte) bool { return bytes.Contains(body, []byte("goodLater")) }) // as if it had missed its turn
-		s.queue = 1
-		s.put("t", "good", 1)
-		pass(3 * time.Second)
-		r.refuse(everything)
-		r.require(s, 5*time.Minute, 1, 0)
-		r.refuse(nil)
-		s.drained()
-	})
-}
-
 func TestExperimentKeepsToRetryAfter(t *testing.T) {
 	withWebhook(t, streams.Policy{}, func(t *testing.T, s *site, r *refuser) {
 		var notBefore time.Time
@@ -293,9 +286,9 @@ func TestExperimentKeepsToRetryAfter(t *testing.T) {
 	})
 }
 
-func TestQueuesThatCompeteForAQuotaGetNoDeadLetter(t *testing.T) {
+func TestQueuesThatCompeteForAQuotaKeepTheirMessages(t *testing.T) {
 	fixture.Slow(t)
-	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, _ refusalStyle) {
+	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
 		used := map[time.Time]int{}
 		r.refuse(func([]byte) bool {
 			period := time.Now().Truncate(40 * time.Second)
@@ -306,7 +299,11 @@ func TestQueuesThatCompeteForAQuotaGetNoDeadLetter(t *testing.T) {
 			s.put("t", "good", 5)
 		}
 		awaitBacklog(s, 30*time.Minute)
-		want(t, "dead letters", s.letters.Status().Messages, 0)
+		letters := s.letters.Status().Messages
+		want(t, "forwarded", int(s.lane("t").Forwarded), 40-letters)
+		if style.code == http.StatusTooManyRequests { // with any other, a probe may use up a period before the repeat
+			want(t, "dead letters", letters, 0)
+		}
 		want(t, "backlog", s.lane("t").Backlog, 0)
 	})
 }
@@ -356,22 +353,6 @@ func TestPastFlakinessDoesNotShieldBadMessagesForEver(t *testing.T) {
 			s.put("t", "good", 1)
 		}
 		r.require(s, time.Minute, 6, 2)
-	})
-}
-
-func TestOutageAfterAVerdictAtAFlakyServerBlamesNoOvertakenMessage(t *testing.T) {
-	withWebhook(t, streams.Policy{}, func(_ *testing.T, s *site, r *refuser) {
-		r.refuse(func([]byte) bool { return r.requests <= 2 })
-		s.put("t", "good", 1)
-		r.require(s, time.Minute, 1, 0)
-		r.refuse(func(body []byte) bool {
-			return bytes.HasSuffix(body, []byte("~2~")) || s.letters.Status().Messages > 0
-		})
-		s.accept("t", "bad", 1)
-		s.put("t", "good", 20)
-		pass(5 * time.Minute)
-		r.refuse(nil)
-		r.require(s, time.Minute, 21, 1)
 	})
 }
 

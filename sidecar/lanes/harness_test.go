@@ -104,6 +104,7 @@ func (s *site) start() {
 		Expendable: func(string) bool { return false }})
 	s.must(err)
 	s.Set, err = New(Options{Settings: s.settings, Dir: filepath.Join(s.dir, "lanes"), FS: s.fs, Streams: s, Letters: s.letters,
+		Reject: s.letters.Reject, LeftoverSpace: s.letters.HasLeftoverSpace,
 		InBroker: s.brokerID, Accepted: func() int64 { return 0 }, Logger: log, Policy: func(topic string) *streams.Policy {
 			p := policies[topic].WithDefaults(1 << 30)
 			p.Name, p.OrderingKey = topic, "k"

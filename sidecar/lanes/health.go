@@ -21,6 +21,8 @@ const (
 	// witnesses is the number of queues, and of topics, that must fail before the whole upstream is
 	// taken to be down. Until then an entry that has not failed yet need not wait for the back-off.
 	witnesses = 16
+	// trialPause separates the trials of dead letters during an outage.
+	trialPause = 30 * time.Second
 	// maxRetryAfter bounds the pause that an upstream can ask for.
 	maxRetryAfter = time.Hour
 )
@@ -98,6 +100,7 @@ type outage struct {
 	untriedAt time.Time       // retryAt for entries that may succeed where the others have failed
 	step      int             // the next recovery step
 	stepsFrom time.Time       // start of this series of steps
+	trialAt   time.Time       // of the next dead letter, which takes no turn from the queues
 
 	// An experiment goes on without a pause, so the next batch is reserved for its entry.
 	reservedFor   *entry
@@ -129,6 +132,9 @@ func (s *scheduler) probeAtLocked(e *entry) time.Time {
 	at := s.retryAtLocked(&o.retryState, e)
 	if e == o.reservedFor {
 		return time.Time{}
+	}
+	if e.trial {
+		return later(o.trialAt, o.reservedUntil)
 	}
 	untried := e.retry == nil || e.retry.failedIn != o
 	if untried && !e.fallback && (o.queues < witnesses || len(o.topics) < witnesses && !o.topics[e.topic]) {
@@ -170,6 +176,9 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 	}
 	t := s.issueLocked(best, best.live.flow != nil, forward.ProbeBytes)
 	t.probe, o.probing = o, true
+	if best.trial {
+		o.trialAt = now.Add(trialPause)
+	}
 	if best.fallback {
 		t.limit.Messages = 1 // without a response it may end up at both upstreams
 	}
@@ -195,6 +204,11 @@ func (s *scheduler) succeededLocked(e *entry) {
 	s.successes, s.lastAccepted, e.retry = s.successes+1, time.Now(), nil
 	s.pauses, e.pauses, e.failedAt = nil, nil, time.Time{}
 	s.acceptedTopic = cmp.Or(s.acceptedTopic, e.topic)
+	s.respondsLocked()
+}
+
+// respondsLocked follows a response that only a working upstream gives.
+func (s *scheduler) respondsLocked() {
 	s.sender.Load().contact.recordLocked(nil)
 	s.endOutageLocked()
 }
@@ -216,6 +230,8 @@ func (s *scheduler) followExperimentLocked(e *entry, r forward.Result) {
 	}
 	if r.Probed != nil && r.Probed.Stored {
 		s.succeededLocked(e)
+	} else if r.Probed != nil && r.Probed.Passed {
+		s.respondsLocked()
 	}
 	if o := s.outage; o != nil && r.Lookahead != nil {
 		o.reservedFor, o.reservedUntil = e, later(time.Now(), s.quietUntil).Add(reservation)

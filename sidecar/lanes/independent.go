@@ -4,17 +4,21 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/spool"
 )
 
-// A queue with the relayed requests of another edge has a window of its own, as that edge's shippers would have a
-// connection of their own. The scheduler's window would take one edge's slow request for a full link, and make the
-// other edges wait for it. A pause that the server asks for is its own too. Rate, budget and the limits of a fairQueue still apply.
+// A queue with one series of relayed requests, or with those of one edge, has a window of its own, as its shippers would have a
+// connection of their own. The scheduler's window would take one queue's slow request for a full link, and make the
+// others wait for it. A pause that the server asks for is its own too. Rate, budget and the limits of a fairQueue still apply.
 
-// independent reports whether the entry replays the requests of another edge.
-func (e *entry) independent() bool {
-	f, ok := e.client.(*forwarder)
-	return ok && e.scheduler.sender.Load().Replays && f.lane.set.o.Independent != nil && f.lane.set.o.Independent(f.queue)
+// independent reports whether the entry replays the requests of such a queue, or their dead letters.
+func (e *entry) independent() bool { return e.scheduler.sender.Load().Replays && e.client.ownsQueue() }
+
+func (s *Set) independent(q *spool.Queue) bool {
+	return q != nil && s.o.Independent != nil && s.o.Independent(q)
 }
+
+func (f *forwarder) ownsQueue() bool { return f.lane.set.independent(f.queue) }
 
 // ownWindowLocked returns nil if the entry uses the scheduler's window.
 func (e *entry) ownWindowLocked() *forward.Window {

@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -24,7 +25,7 @@ const (
 // A track that has no message left, and for which the other one waits, borrows a message of that, which sends it again later.
 func (f *forwarder) addDistant(ctx context.Context, t *transmission, b *buffer) {
 	at := f.findDistant(t, b, t.track)
-	if at == 0 && f.holdsUpOtherTrack(t) && !hasUntried(b.out[1:], f.lookahead[t.track]) {
+	if at == 0 && f.holdsUpOtherTrack(t) && !hasCandidate(b.out[1:], f.lookahead[t.track]) {
 		at = f.findDistant(t, b, otherOf(t.track))
 		t.borrowed = at
 	}
@@ -57,9 +58,9 @@ func (f *forwarder) holdsUpOtherTrack(t *transmission) bool {
 	return f.live != nil && f.overtaking.newest.full()
 }
 
-func hasUntried(ms []message.Message, ahead *forward.Lookahead) bool {
+func hasCandidate(ms []message.Message, ahead *forward.Lookahead) bool {
 	for i := range ms {
-		if !ahead.Tried[ms[i].QueueOffset] {
+		if !ahead.Known[ms[i].QueueOffset] {
 			return true
 		}
 	}
@@ -73,15 +74,19 @@ func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
 		rest.from = max(b.out[0].QueueOffset+1, f.live.Offset())
 	}
 	fits := func(offset int64, properties []byte) bool {
-		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wants(properties)
+		return offset >= rest.from && !ahead.Known[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wants(properties)
 	}
 	if t.policy.Poison == streams.BlockKey { // only the first message of a key may go, and those on the way hide their keys
-		keys := make(keyMap, keyMapBytes)
-		return f.findFirst(span{from: t.from, to: rest.to}, func(offset int64, properties []byte) bool {
+		keys, last := make(keyMap, keyMapBytes), int64(0)
+		first := f.findFirst(span{from: t.from, to: rest.to}, func(offset int64, properties []byte) bool {
 			key, _ := message.Property(properties, t.policy.OrderingKey)
-			defer keys.add(key)
-			return !keys.has(key) && fits(offset, properties)
+			if !keys.has(key) && fits(offset, properties) {
+				last = offset
+			}
+			keys.add(key)
+			return last == offset && offset >= ahead.From
 		})
+		return cmp.Or(first, last)
 	}
 	if at := f.findFirst(span{from: max(rest.from, ahead.From), to: rest.to}, fits); at != 0 {
 		return at

@@ -96,7 +96,7 @@ func (s *scheduler) paceLocked(t *transmission, r forward.Result) {
 	if t.sender.Throttled != nil && t.sender.Throttled().After(t.since) {
 		pause = forward.BusyPause
 	}
-	if pause > 0 && t.window != nil { // the quota may be that of one edge; see independent.go
+	if pause > 0 && t.window != nil { // the quota may be that of one series; see independent.go
 		t.entry.quietUntil = s.endOfPause(pause)
 	} else if pause > 0 && t.ctx.Err() == nil && t.reroutes == s.reroutes {
 		s.slowLocked(t, accepted, pause)

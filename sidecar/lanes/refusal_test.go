@@ -204,9 +204,9 @@ func TestFullDeadLetterStoreDropsNothing(t *testing.T) {
 		r.refuse(func(body []byte) bool { return bytes.Contains(body, []byte("goodLater")) })
 		s.accept("t", "goodLater", 14)
 		s.put("t", "good", 2)
-		r.require(s, 10*time.Minute, 2, 10)
-		_, _, before := r.counts()
-		r.require(s, 10*time.Minute, 2, 10)
+		pass(10 * time.Minute)
+		witnesses, _, before := r.counts()
+		r.require(s, 10*time.Minute, witnesses, 10)
 		want(t, "the store is full", s.letters.Status().Full, true)
 		if _, _, requests := r.counts(); style.code == http.StatusBadRequest {
 			within(t, "requests in ten minutes", requests-before, 1, 20)

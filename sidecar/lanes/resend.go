@@ -26,10 +26,16 @@ func (s *Set) SendHeld(ctx context.Context, name string, ms []message.Message) (
 	return outcome(s.resend(ctx, name, ms, resendOptions{track: replayTrack, unrefused: true}))
 }
 
+// Retry is Resend for letters that are on trial without an operator's order. Their first refusal ends the attempt.
+func (s *Set) Retry(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
+	return outcome(s.resend(ctx, name, letters, resendOptions{track: replayTrack, once: true}))
+}
+
 // resendOptions say how messages go that are not read at a cursor.
 type resendOptions struct {
 	track     int
 	unrefused bool
+	once      bool
 	wanted    func() bool // may be nil; asked when a batch has its permit
 }
 
@@ -37,11 +43,23 @@ var errNotWanted = errors.New("the messages are no longer to be sent")
 
 func outcome(r forward.Result) (accepted int, err error) {
 	rejected := forward.Rejection(r.Err)
-	if rejected != nil {
-		return r.Accepted, (*upstream.RejectedError)(rejected)
+	if rejected == nil {
+		return r.Accepted, r.Err
 	}
-	return r.Accepted, r.Err
+	exported := &upstream.RejectedError{Reason: rejected.Reason, NotBefore: rejected.NotBefore}
+	if rejected.Letter == (forward.Letter{}) {
+		return r.Accepted, exported
+	}
+	return r.Accepted, rejection{exported, rejected}
 }
+
+// A rejection is the exported error, and the one that also says what is left of the letter.
+type rejection struct {
+	*upstream.RejectedError
+	detailed *forward.RejectedError
+}
+
+func (r rejection) Unwrap() []error { return []error{r.RejectedError, r.detailed} }
 
 // resend returns the result of the last batch, with the accepted messages of all.
 func (s *Set) resend(ctx context.Context, name string, letters []message.Message, o resendOptions) (r forward.Result) {
@@ -52,7 +70,7 @@ func (s *Set) resend(ctx context.Context, name string, letters []message.Message
 		accepted, err = accepted+r.Accepted, r.Err
 		switch {
 		case r.Blocked != nil && r.Blocked.OthersPass:
-			wake.Sleep(ctx, r.Blocked.Pause)
+			wake.Sleep(ctx, max(r.Blocked.Pause, r.RetryAfter))
 			err = ctx.Err()
 		case r.Probe, errors.Is(err, forward.ErrNextTrial):
 			err = nil
@@ -72,7 +90,8 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 	} else if r.err != nil {
 		return forward.Result{Err: r.err}
 	}
-	sent := s.withPermit(ctx, r, demand{class: classOf(policy), live: true}, func(t *transmission) {
+	independent := s.independent(s.spool.LookupQueue([]byte(topic), letters[0].QueueID))
+	sent := s.withPermit(ctx, r, independent, demand{class: classOf(policy), live: true, trial: o.once}, func(t *transmission) {
 		defer context.AfterFunc(ctx, t.cancel)()
 		if o.wanted != nil && !o.wanted() {
 			t.weigh(0, 0)
@@ -98,7 +117,8 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		t.outgoing = len(b.out)
 		t.weigh(b.bytes, b.bytes)
 		batch := r.batch(t.entry.source(name, topic, letters[0].QueueID, o.track), policy, b.out)
-		batch.Unrefused, batch.Probe = o.unrefused, probe
+		batch.Unrefused, batch.Probe, batch.OwnSeries = o.unrefused, probe, t.entry.independent()
+		batch.Once, batch.KeepsContent = o.once, s.o.Reject != nil && o.track == replayTrack
 		batch.KeepKeyOrder = batch.KeepKeyOrder || policy.Order == streams.LatestWins
 		result = t.start(batch).Wait()
 		t.complete(result)
@@ -117,7 +137,11 @@ type waiter struct {
 	woken   wake.Signal
 	permits chan *transmission
 	done    chan struct{} // closed when the waiter has no more use for a permit
+
+	independent bool
 }
+
+func (w *waiter) ownsQueue() bool { return w.independent }
 
 func (w *waiter) wake() { w.woken.Notify() }
 
@@ -132,10 +156,10 @@ func (w *waiter) use(_ context.Context, t *transmission) {
 
 // withPermit calls send with a permit for the route. It returns false if none comes within StallAfter, or a reload
 // has removed the route's scheduler.
-func (s *Set) withPermit(ctx context.Context, r *route, d demand, send func(*transmission)) bool {
+func (s *Set) withPermit(ctx context.Context, r *route, independent bool, d demand, send func(*transmission)) bool {
 	ctx, cancel := context.WithTimeout(ctx, r.schedulers[0].settings.Load().StallAfter)
 	defer cancel()
-	w := &waiter{wake.NewSignal(), make(chan *transmission, 1), make(chan struct{})}
+	w := &waiter{wake.NewSignal(), make(chan *transmission, 1), make(chan struct{}), independent}
 	defer close(w.done)
 	all := newEntries(r, w)
 	for ctx.Err() == nil && s.plan.Load().schedulers[r.Upstream] == r.schedulers[0] {

@@ -324,7 +324,11 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 	batch := t.route.batch(t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.policy, b.out)
 	batch.Continues, batch.Probe, batch.Borrowed = t.previous != nil, t.looksAhead, t.borrowed
 	batch.MaySetAside = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
+	if o := &f.lane.set.o; o.Reject != nil {
+		batch.KeepsContent, batch.LeftoversFull = true, !o.LeftoverSpace()
+	}
 	if f.queue.Topic() != message.TopicTrace {
+		batch.OwnSeries = t.entry.independent()
 		batch.MayShorten, batch.Backlog = true, t.backlog
 		return t.start(batch)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
@@ -76,10 +77,13 @@ type Options struct {
 	// Defer durably keeps a delayed message that an upstream cannot hold, and sends it when it is due.
 	// Without it, such a message becomes a dead letter.
 	Defer func(ctx context.Context, upstream string, m *message.Message, until time.Time) error
+	// Reject (may be nil) replaces Letters.Park for an upstream's rejections, and needs LeftoverSpace. deadletters.Store has both.
+	Reject        func(ctx context.Context, upstream string, m *message.Message, key []byte, r *forward.RejectedError) error
+	LeftoverSpace func() bool
 	// Barrier returns the offset from which a queue must not be forwarded yet, or math.MaxInt64. It is
 	// called for each batch, and again shortly while it holds messages back.
 	Barrier func(upstream string, q *spool.Queue) int64
-	// Independent reports whether a queue has the relayed requests of another edge. It takes no lock.
+	// Independent reports whether a queue has one series of relayed requests, or those of one edge. It takes no lock.
 	Independent func(q *spool.Queue) bool
 	// Losses returns the sidecar's numbers of gap records and dead letters. Without it, no edge reports are sent.
 	Losses func() (gaps, deadLetters int64)

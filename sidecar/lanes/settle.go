@@ -201,6 +201,8 @@ func (f *forwarder) park(ctx context.Context, t *transmission, m *message.Messag
 	o, fate := &f.lane.set.o, parked
 	if o.Defer != nil && !rejected.NotBefore.IsZero() {
 		fate, err = held, o.Defer(ctx, f.lane.upstream, m, rejected.NotBefore)
+	} else if o.Reject != nil {
+		err = o.Reject(ctx, f.lane.upstream, m, blockingKey(t.policy, m), rejected)
 	} else {
 		err = o.Letters.Park(ctx, f.lane.upstream, m, blockingKey(t.policy, m), rejected.Reason)
 	}

@@ -297,10 +297,12 @@ func (t *transmission) complete(r forward.Result) {
 		s.setRateLocked()
 		// Not after a failure, or a topic that gets no responses would keep the whole window.
 		t.entry.serial = r.Err == nil && t.waitedForResult()
+		rejected, responded := forward.Rejection(r.Err), !t.sentAt.IsZero()
+		partlyStored := rejected != nil && rejected.Final
+		if responded && (partlyStored || (r.Accepted > 0 && r.Err == nil)) {
+			t.updateWindowLocked()
+		}
 		if r.Accepted > 0 {
-			if r.Err == nil && !t.sentAt.IsZero() {
-				t.updateWindowLocked()
-			}
 			s.succeededLocked(t.entry)
 			s.cut.passed(t)
 		}
@@ -312,10 +314,10 @@ func (t *transmission) complete(r forward.Result) {
 			if s.outage != nil && s.live.empty() && s.backlog.empty() { // no batch will end it, so verification takes over
 				s.endOutageLocked()
 			}
-		case forward.Rejection(r.Err) != nil:
+		case rejected != nil:
 			t.entry.retry, t.entry.pauses = nil, nil
-			if r.Probe { // a single rejection may have been found without the upstream
-				s.endOutageLocked()
+			if responded && t.route != nil { // a dead letter is rejected in an outage too
+				s.respondsLocked()
 			}
 		case r.Err != nil && !errors.Is(r.Err, forward.ErrRestart) && t.ctx.Err() == nil && t.reroutes == s.reroutes:
 			remedies = s.failedLocked(t, r.Err, r.Blocked)

@@ -20,6 +20,7 @@ type sent struct {
 	topic, key string
 	size       int
 	filtered   bool
+	unlucky    bool // the server has refused it, although it is valid
 
 	acknowledged bool // if not, it may or may not be in the spool
 	queue        int
@@ -58,10 +59,14 @@ type history struct {
 	mayLose                  []string // topics
 }
 
+// maxNeedless bounds the valid messages of a run, among some 1,500, that become dead letters. The server must have refused each.
+const maxNeedless = 64
+
 // A verdict lists the violations of the invariant by their type, and counts its reported exceptions.
 type verdict struct {
 	violations                  map[string][]string
 	duplicated, reordered, lost int
+	needless                    int
 }
 
 func (v *verdict) addf(violation, format string, args ...any) {
@@ -115,11 +120,13 @@ func (h *history) check() verdict {
 			v.addf("false report of a loss", "%s [%d, %d)", r.Source.Key(), r.From, r.To)
 		}
 	}
-	for _, l := range h.letters {
-		for _, s := range h.sent {
-			if s.acknowledged && s.valid() && s.within(l.Topic, int(l.Queue), l.Offset, l.Offset+1) {
-				v.addf("valid message became a dead letter", "%v: %s", s, l.Reason)
-			}
+	for _, s := range h.sent {
+		wasLetter := s.unlucky && len(arrivals[s]) == 0 && h.inGap(s, streams.DeadLetter) // a gap may span other messages too
+		if !s.acknowledged || !s.valid() || !h.parked(s) && !wasLetter {
+			continue
+		}
+		if v.needless++; !s.unlucky || v.needless > maxNeedless {
+			v.addf("valid message became a dead letter", "%v, refused: %t", s, s.unlucky)
 		}
 	}
 	return v
@@ -174,9 +181,12 @@ func (h *history) parked(s *sent) bool {
 
 // dropped reports whether a gap record covers s, for a cause that the configuration or the operator gave.
 func (h *history) dropped(s *sent) bool {
+	return s.topic == metrics && h.inGap(s, streams.Overflowed) || (!s.valid() || s.unlucky) && h.inGap(s, streams.DeadLetter)
+}
+
+func (h *history) inGap(s *sent, cause streams.Cause) bool {
 	return slices.ContainsFunc(h.gaps, func(g streams.Gap) bool {
-		intended := g.Cause == streams.Overflowed && s.topic == metrics || g.Cause == streams.DeadLetter && !s.valid()
-		return intended && !strings.HasPrefix(g.Upstream, addedPrefix) && s.within(g.Topic, int(g.Queue), g.From, g.To)
+		return g.Cause == cause && !strings.HasPrefix(g.Upstream, addedPrefix) && s.within(g.Topic, int(g.Queue), g.From, g.To)
 	})
 }
 
@@ -203,6 +213,10 @@ func TestCheckFindsEachViolation(t *testing.T) {
 		{"overflow", []int{0, 2}, func(h *history) { h.gaps = []streams.Gap{{Topic: metrics, From: 1, To: 2, Cause: streams.Overflowed}} }, ""},
 		{"discard that nobody ordered", []int{0, 2}, func(h *history) { h.gaps = []streams.Gap{{Topic: metrics, From: 1, To: 2, Cause: streams.Discarded}} }, "lost"},
 		{"dead letter", []int{1, 2}, func(h *history) { h.letters = []deadletters.Letter{{Topic: metrics}} }, "valid message became a dead letter"},
+		{"dropped dead letter", []int{1, 2}, func(h *history) {
+			h.gaps = []streams.Gap{{Topic: metrics, To: 1, Cause: streams.DeadLetter}}
+		}, "lost"},
+		{"dead letter after refusals", []int{1, 2}, func(h *history) { h.letters, h.sent[0].unlucky = []deadletters.Letter{{Topic: metrics}}, true }, ""},
 		{"silent duplicate", []int{0, 1, 2, 1}, func(*history) {}, "duplicated"},
 		{"reported duplicate", []int{0, 1, 2, 1}, report, ""},
 		{"duplicate despite deduplication", []int{0, 1, 1, 2}, func(h *history) { report(h); h.mayDuplicate = false }, "duplicated"},

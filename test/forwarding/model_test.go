@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
@@ -200,8 +201,8 @@ func (m *model) finish(rng *rand.Rand) {
 	m.collect()
 	h := &m.history
 	v := h.check()
-	m.t.Logf("%d sent, %d stored, %d gap records, %d dead letters; %d duplicated, %d pairs reordered, %d lost",
-		len(h.sent), len(h.stored), len(h.gaps), len(h.letters), v.duplicated, v.reordered, v.lost)
+	m.t.Logf("%d sent, %d stored, %d gap records, %d dead letters, %d needless; %d duplicated, %d pairs reordered, %d lost",
+		len(h.sent), len(h.stored), len(h.gaps), len(h.letters), v.needless, v.duplicated, v.reordered, v.lost)
 	for violation, cases := range v.violations {
 		m.t.Errorf("%s, %d times:\n%s", violation, len(cases), strings.Join(cases[:min(len(cases), 5)], "\n"))
 	}
@@ -232,6 +233,11 @@ func (m *model) collect() {
 	m.logged.addTo(h)
 	must(m.t, m.sidecar.control("POST /v1/dlq/list", object{}, &h.letters))
 	for _, c := range m.clusters {
+		if server, ok := c.(refusingCluster); ok {
+			for _, s := range h.sent {
+				s.unlucky = s.unlucky || server.hasRefused(s.body())
+			}
+		}
 		for _, r := range c.stored() {
 			if r.topic != streams.GapTopic {
 				h.stored = append(h.stored, r)
@@ -243,7 +249,9 @@ func (m *model) collect() {
 		}
 	}
 	// An upstream can lose gap records too. If that is reported, the sidecar's own list counts.
-	if m.mayFilterGaps || slices.ContainsFunc(h.unresolved, func(r upstream.Range) bool { return r.Source.Topic == streams.GapTopic }) {
+	// So it does if a gap record has become a dead letter.
+	parkedGap := slices.ContainsFunc(h.letters, func(l deadletters.Letter) bool { return l.Topic == streams.GapTopic })
+	if m.mayFilterGaps || parkedGap || slices.ContainsFunc(h.unresolved, func(r upstream.Range) bool { return r.Source.Topic == streams.GapTopic }) {
 		var local streams.Gaps
 		must(m.t, m.sidecar.control("GET /v1/gaps", nil, &local))
 		m.t.Logf("the upstream may lack gap records; adding the sidecar's %d", len(local.Gaps))

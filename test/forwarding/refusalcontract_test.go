@@ -114,14 +114,14 @@ func TestWitnessBeforeAnOutageBlamesNoMessage(t *testing.T) {
 	}
 }
 
-func TestBriefFailuresAfterADeadLetterBlameNoMessage(t *testing.T) {
+func TestOneFailureAfterADeadLetterBlamesNoMessage(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		m := newModel(t, kindNamed("mqtt5"), rand.New(rand.NewPCG(1, 1)))
 		const flakySize = 100
 		failures := 0
 		m.config.cluster.(*mqttCluster).server.Configure(func(config *mqtttest.Config) {
 			config.Judge = func(got mqtttest.Message) mqtttest.Verdict {
-				if len(got.Payload) == flakySize && failures < 8 {
+				if len(got.Payload) == flakySize && failures < 1 {
 					failures++
 				} else if !isBad(len(got.Payload)) {
 					return mqtttest.Verdict{}

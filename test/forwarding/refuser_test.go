@@ -69,6 +69,7 @@ type refusingCluster interface {
 	requestsDuring(d time.Duration) int
 	throttledWithin(d time.Duration, body string) bool
 	ambiguousWithin(d time.Duration) bool
+	hasRefused(body string) bool
 }
 
 // A refuser decides which requests a server refuses. The zero value accepts all.
@@ -82,6 +83,14 @@ type refuser struct {
 
 	throttled   map[string]time.Time // by body, when a bad message last got the response of a quota
 	ambiguousAt time.Time
+	unlucky     map[string]bool // the bodies of requests that were refused at random, or in an outage
+}
+
+// hasRefused reports whether a message has met a refusal that it did not cause.
+func (r *refuser) hasRefused(body string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.unlucky[body]
 }
 
 // refuseBad refuses each request that has a bad message, for ever.
@@ -96,6 +105,9 @@ func (r *refuser) refuseAny(with refusal, oneIn int, rng *rand.Rand) (repair fun
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ofAny, r.oneIn = &with, oneIn
+	if r.unlucky == nil {
+		r.unlucky = map[string]bool{}
+	}
 	r.rng = rand.New(rand.NewPCG(rng.Uint64(), 0))
 	return func() {
 		r.mu.Lock()
@@ -153,6 +165,9 @@ func (r *refuser) judge(bodies ...[]byte) *refusal {
 	r.requests++
 	if r.ofAny != nil && r.rng.IntN(r.oneIn) == 0 {
 		r.noteTransientLocked(r.ofAny.code)
+		for _, body := range bodies {
+			r.unlucky[string(body)] = true
+		}
 		return r.ofAny
 	}
 	bad := slices.IndexFunc(bodies, func(body []byte) bool { return isBad(len(body)) })

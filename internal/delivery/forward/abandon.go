@@ -7,7 +7,12 @@ import "slices"
 // because a replay has another source and would not be recognized. No batch of the source may be in flight.
 func (l *Ledger) Abandon(source Source, offset int64) (mayBeStored bool) {
 	l.Skip(source, offset)
-	l.WithState(source, func(s *State) { mayBeStored = s.mayHaveStored(offset) })
+	l.WithState(source, func(s *State) {
+		mayBeStored = s.mayHaveStored(offset)
+		if s.memory != nil && isLeftover(s.memory.outcomes[offset].Err) { // it may stand for later messages too
+			s.forgetOutcomes()
+		}
+	})
 	reported := slices.ContainsFunc(l.withRanges(Stats{}).Ranges, func(r Range) bool {
 		return r.Cause == CauseSkipped && r.Source == source && r.From == offset
 	})

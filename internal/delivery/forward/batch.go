@@ -99,10 +99,17 @@ type Batch struct {
 	MayShorten bool
 	// Backlog says that more than a few messages of the source wait.
 	Backlog bool
+	// OwnSeries says that the queue is a series of relayed requests, about which the topic's other queues show nothing.
+	OwnSeries bool
+	// KeepsContent says that the caller obeys Letter.Content, so that one letter can stand for several messages.
+	// LeftoversFull says that it has no space for such a letter, unless that may be discarded.
+	KeepsContent, LeftoversFull bool
 	// KeepKeyOrder forbids a probe to pass a message of its own key.
 	KeepKeyOrder bool
 	// Unrefused says that the messages of a source that is not spooled have only waited, and are no dead letters.
 	Unrefused bool
+	// Once says that a refusal of these dead letters needs no experiment, because they are tried again later.
+	Once bool
 	// Sending, if not nil, is called by Start before each request, and so after look-ups and logins.
 	Sending func()
 }
@@ -141,15 +148,16 @@ type Result struct {
 	Blocked *Blockage
 }
 
-// A Lookahead selects a message: the first untried one from an offset on, or else the last untried one.
+// A Lookahead selects a message whose outcome is not known: the first from an offset on, or else the last.
 type Lookahead struct {
 	From  int64
-	Tried map[int64]bool // by offset
+	Known map[int64]bool // by offset
 }
 
 // Probed is the outcome of a probe.
 type Probed struct {
 	Offset int64
+	Passed bool // it is a witness
 	Stored bool
 }
 

@@ -21,14 +21,12 @@ type Core struct {
 	id       uint64
 	ledger   *Ledger
 	clones   *identity.Watch
-	settings string                 // see UseSettings
-	closed   atomic.Bool            // the peer has closed a connection at a message since the last acknowledgement
-	closer   atomic.Pointer[trials] // the last ones that have shown a refusal
-	series   atomic.Pointer[series] // the current one; nil after a trial that has ended in another way
-	replays  atomic.Uint64          // counts acknowledgements of dead letters
+	settings string        // see UseSettings
+	closed   atomic.Bool   // the peer has closed a connection at a message since the last acknowledgement
+	replays  atomic.Uint64 // counts acknowledgements of dead letters
 
 	refusingSince atomic.Pointer[time.Time] // the receiver has refused every request since then; nil if not the last one
-	throttled     atomic.Pointer[time.Time] // see throttledWithin
+	failedProbes  atomic.Int64              // since it last stored a message
 
 	questions Questions
 	audit     auditSignals

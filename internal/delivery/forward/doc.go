@@ -14,8 +14,8 @@
 //	DedupCursor  skipped if the receiver's cursor has passed it  that cursor (cursor.go)
 //
 // A Batch is what the caller gives, a Transfer is one attempt with it, and a Request is the part of that which one
-// response settles. One loop looks for the losses of idle sources, and drivers answer its Questions (audit.go). One
-// rule decides what becomes of a refused message: it is blamed only if it keeps failing while others get through (refusal.go).
+// response settles. One loop looks for the losses of idle sources, and drivers answer its Questions (audit.go). Package
+// refusal decides what becomes of a refused message, and refused.go carries that out.
 //
 // A Ledger holds the durable State of each source, and outlives senders. The ledgers of a spool share a Table, which
 // keeps the states packed and saves them (table.go).

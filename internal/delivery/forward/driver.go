@@ -63,9 +63,10 @@ type Caps struct {
 	Unlocked bool
 	// Probes means that a message may be sent ahead of earlier ones. The driver must obey Slot.Remembered.
 	Probes bool
-	// Series, if not nil, groups the messages of which the receiver may refuse those that were overtaken. A probe
-	// passes one of its own series only if an experiment has no other choice.
-	Series func(*message.Message) string
+	// DryRuns means that the driver tries the message of a Transfer.Probe without storing it, and sets Slot.Witness if it passes.
+	DryRuns bool
+	// Windowed, if not nil, reports whether the receiver would refuse earlier messages once it has stored this one.
+	Windowed func(*message.Message) bool
 	// Generation changes whenever earlier responses may no longer hold. Only DedupID uses it.
 	Generation uint64
 	// Now is a moment before a DedupID receiver can store the next request.
@@ -110,7 +111,7 @@ type Slot struct {
 	Status   Status
 	Tracked  bool // Sequence belongs to the stream that is watched for losses
 	SharedID bool // its id may also be that of another source's message
-	Partial  bool // it has failed, but this request has stored some of its records, so it can be a witness
+	Witness  bool // it is not stored in full, but the receiver has taken a part of it, or would take it
 
 	// Not for DedupCursor. A driver whose receiver can store a message after one that has failed must obey Remembered.
 	Remembered bool // the outcome is that of an earlier attempt, so the message must not be sent

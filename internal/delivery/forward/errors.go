@@ -32,6 +32,22 @@ type RejectedError struct {
 	// NotBefore, if set, is the due time of a delayed message that the upstream cannot hold. It accepts
 	// the message from then on.
 	NotBefore time.Time
+
+	Letter
+}
+
+// A Letter says how a rejected message is to be kept. The zero value is the whole message, for an operator.
+type Letter struct {
+	// Content, if not nil, is kept in place of its body.
+	Content *Content
+	// Final means that the server has stored the request except for records that it calls bad. The letter is a leftover.
+	Final bool
+	// Discardable means that a gap record will do if leftovers have used their space, as the producer would have dropped it.
+	Discardable bool
+	// Retry means that the producer would have repeated the request, so that the letter is tried again without an operator.
+	Retry bool
+	// Bad, if not nil, is a leftover of the same message, which must not be tried again.
+	Bad *RejectedError
 }
 
 func (e *RejectedError) Error() string { return "upstream rejects the message: " + e.Reason }
@@ -40,6 +56,42 @@ func (e *RejectedError) Error() string { return "upstream rejects the message: "
 func Rejection(err error) *RejectedError {
 	rejected, _ := errors.AsType[*RejectedError](err)
 	return rejected
+}
+
+// A SuspectError is a refusal whose cause may be the message, or something that all messages meet.
+type SuspectError struct {
+	Err      error
+	Settings string // what to check if all messages fail
+	// Code is the protocol's number for the response. What is learned about one code says nothing about another.
+	Code int
+	// Definite means that the server finds fault with the request, and not with itself.
+	Definite bool
+	// Exact means that the protocol defines the response as being about this message. It needs no experiment if the same
+	// settings have delivered a message of its topic.
+	Exact bool
+	// Ordered means that the receiver has a time window, and may refuse a message that a later one has overtaken.
+	Ordered bool
+	// PauseStated means that Err is a *BusyError whose pause the server has named.
+	PauseStated bool
+
+	Letter // in case it is rejected
+}
+
+func (e *SuspectError) Error() string { return e.Err.Error() }
+func (e *SuspectError) Unwrap() error { return e.Err }
+
+func (e *SuspectError) rejection() *RejectedError {
+	return &RejectedError{Reason: e.Error(), Letter: e.Letter}
+}
+
+func isRefusal(err error) bool {
+	return Rejection(err) != nil || errors.As(err, new(*SuspectError))
+}
+
+// isLeftover reports whether err is a rejection that a repeat must not replace, because a part of the request is stored.
+func isLeftover(err error) bool {
+	rejected := Rejection(err)
+	return rejected != nil && rejected.Final
 }
 
 // A BusyError is a transient rejection that says when to try again. It slows the sender, and is no failure of the link.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -20,7 +21,8 @@ const MaxPlainBody = 64 << 20
 func IsLocalProperty(name []byte) bool {
 	switch string(name) {
 	case message.PropertyWait, message.PropertyMessageRegion, message.PropertyTransactionPrepared, message.PropertyRealTopic,
-		message.PropertyRealQueueID, message.PropertyTraceOn, message.PropertyCluster, message.PropertyCRC32, PropertyEdge, cargo.PropertyMark:
+		message.PropertyRealQueueID, message.PropertyTraceOn, message.PropertyCluster, message.PropertyCRC32, PropertyEdge, cargo.PropertyMark,
+		httpprops.Leftover:
 		return true
 	}
 	return false

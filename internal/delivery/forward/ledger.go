@@ -65,7 +65,7 @@ type Ledger struct {
 	tails    Tails
 	shared   sharedValues
 	fencing  singleflight.Group
-	proofs   sync.Map      // for each proof, its *evidence
+	proofs   sync.Map      // for each scope, its *evidence
 	attempts atomic.Uint64 // the last attempt
 
 	onLoss       atomic.Pointer[func(Source)]

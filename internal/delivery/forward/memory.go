@@ -27,6 +27,9 @@ func (s *State) recall(slots []Slot, generation uint64, resentTo int64) {
 		s.forgetOutcomes()
 		s.memory.generation = generation
 	}
+	if r := s.search; r != nil && r.rejectedTo <= slots[0].Offset { // the caller has taken it
+		s.forgetOutcome(r.rejectedTo - 1)
+	}
 	for i := range slots {
 		slot := &slots[i]
 		slot.retried, slot.FirstCopy = slot.Offset < resentTo, slot.Offset >= resentTo
@@ -51,7 +54,7 @@ func (s *State) remember(accepted, rest []Slot, caps Caps) {
 	}
 	for i, slot := range rest {
 		switch {
-		case i == 0 && !s.failed && Rejection(slot.Err) != nil: // it is now the caller's
+		case i == 0 && !s.failed && Rejection(slot.Err) != nil && !isLeftover(slot.Err): // it is now the caller's
 			s.forgetOutcome(slot.Offset)
 		case slot.Status == Unknown && caps.Rounds && Rejection(slot.Err) != nil: // a part of it may be stored
 			slot.FirstCopy = false
@@ -67,8 +70,8 @@ func (s *State) remember(accepted, rest []Slot, caps Caps) {
 func (s *State) rememberOutcome(slot Slot) {
 	m := s.memory
 	if _, known := m.outcomes[slot.Offset]; !known {
-		probed := s.search != nil && s.search.storedTo > slot.Offset && slot.Stored() // it would be probed again and again
-		if s.ledger.remembered.Load() >= maxRemembered && !probed {
+		probed := s.search != nil && s.search.refused != nil && slot.Stored() // it would be probed again and again
+		if s.ledger.remembered.Load() >= maxRemembered && !probed && !isLeftover(slot.Err) {
 			return
 		}
 		s.ledger.remembered.Add(1)
@@ -105,8 +108,10 @@ func (s *State) forgetOutcomes() {
 // forgetRejections has the messages that are remembered as rejected sent again.
 func (s *State) forgetRejections() {
 	for offset, slot := range cmp.Or(s.memory, new(memory)).outcomes {
-		slot.Err = nil
-		s.memory.outcomes[offset] = slot
+		if !isLeftover(slot.Err) {
+			slot.Err = nil
+			s.memory.outcomes[offset] = slot
+		}
 	}
 }
 

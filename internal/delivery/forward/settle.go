@@ -61,7 +61,7 @@ func (t *Transfer) accept(slots []Slot) {
 	if !t.Source.Spooled() {
 		t.core.replays.Add(1)
 	}
-	t.State.endRun()
+	t.noteDelivered(slots[0].Offset, last.Offset)
 	for i := range slots {
 		if slots[i].Status == Duplicate {
 			duplicates++

@@ -45,6 +45,8 @@ type Transfer struct {
 	// first stay idle for Idle; see ClosedError.
 	Trial bool
 	Idle  time.Duration
+	// Searching means that the request is kept small to find a refused message.
+	Searching bool
 	// WireBytes is the size of its requests so far. Only drivers that compress whole requests count it.
 	WireBytes int
 	// RoundFull means that the batch was shortened because a round trip carries no more, and not to find a refused message.
@@ -64,7 +66,6 @@ type Transfer struct {
 	caps        Caps  // of the last request
 	requestedTo int64 // offset after its messages
 	ahead       int   // index of the probe, or 0
-	witnessed   bool  // see noteWitness
 	several     bool  // the error may concern any message of the last request
 	sharing     bool  // see sharedRepeat
 	afterClose  bool  // Core.closed at the start
@@ -104,7 +105,7 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 		st.core, st.Ticket, st.retrying, st.search = c.id, 0, false, nil
 	}
 	t.proveInherited()
-	t.noteWitness()
+	t.Probe = t.Probe || (st.search.probeIsDue() && !t.MayProbe && !t.Continues)
 	if !b.Continues {
 		st.halted, st.failed = false, false
 	}
@@ -239,22 +240,22 @@ func (t *Transfer) send(ms []message.Message, r request) (err error) {
 // choose limits the next request to ms[t.ahead:end]. A non-nil then ends the batch after it.
 func (t *Transfer) choose(ms []message.Message, r *request) (end int, then error) {
 	s := t.State.search
-	t.caps = r.caps
+	t.caps, t.Searching = r.caps, s.narrows(ms[0].QueueOffset)
 	if t.Probe {
-		t.ahead = t.chooseProbe(ms, r.slots)
+		t.ahead, then = t.chooseProbe(ms, r.slots)
 		if t.ahead == 0 {
-			return 0, errProbed
+			return 0, then
 		}
 		t.Trial = true // so that a close is known to concern it
-		return t.ahead + 1, errProbed
+		return t.ahead + 1, then
 	}
-	if err := t.repeatRejection(&ms[0]); err != nil {
-		return 0, err
+	if rejection := t.repeatRejection(&ms[0]); rejection != nil {
+		return 0, rejection
 	}
 	end = s.limit(ms)
 	t.Trial = s != nil && end == 1 && ms[0].QueueOffset < min(s.to, s.closedTo)
 	if t.Trial {
-		t.Idle = s.trials.begin(ms[0].QueueOffset, len(ms[0].Body), t.core.closer.Load())
+		t.Idle = s.idle
 	} else if end == 1 {
 		end = t.sharedRepeat(r.slots)
 		t.sharing = end > 1

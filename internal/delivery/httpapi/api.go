@@ -1,6 +1,6 @@
 // Package httpapi knows the write APIs of HTTP servers. Each has one file, which says how to recognize its requests,
-// how the relay responds to its clients, how requests are joined, and which response confirms a delivery.
-// Nothing depends on an error's text.
+// how the relay responds to its clients, how requests are joined, which response confirms a delivery, and which
+// says that a part is stored and the rest is bad.
 package httpapi
 
 import (
@@ -9,21 +9,25 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // An API is one kind of write request.
 type API struct {
-	// Ordered means that its servers may refuse a request that a later one has overtaken.
+	// Ordered means that its servers have a time window, and so may refuse a request that a later one has overtaken.
 	Ordered bool
+	// Vague means that its servers report bad records with ProbablyPartlyRejected.
+	Vague bool
 
 	recognizes  func(*Request) bool
 	acknowledge func(*Request) Acknowledgement
 	confirm     func(*Request, *Response) Report
-	prepare     func(*url.URL)                            // optional; see Prepare
-	invalid     func(status int, header http.Header) bool // optional; see MeansInvalidData
-	memory      func(*Request) int                        // optional; see AcknowledgeMemory
+	explain     func(*Request, *Failure) Report // optional; see Explain
+	prepare     func(*url.URL)                  // optional; see Prepare
+	records     func(plain []byte) [][]byte     // optional; see Records
+	memory      func(*Request) int              // optional; see AcknowledgeMemory
 
 	part        func(r *Request, plain []byte, maxPlain int) *Part // optional; see Part
 	seriesField protowire.Number                                   // of remote write; see Lookup
@@ -81,9 +85,33 @@ func (a *API) Prepare(u *url.URL) {
 	}
 }
 
-// MeansInvalidData reports whether the API defines an error response as being about the data of its request.
-func (a *API) MeansInvalidData(status int, header http.Header) bool {
-	return a.invalid != nil && a.invalid(status, header)
+// A Failure is a response that is no 2xx.
+type Failure struct {
+	Status int
+	Header http.Header
+	Start  []byte // of the body
+}
+
+func (f *Failure) isPlainText() bool { return strings.HasPrefix(contentType(f.Header), "text/plain") }
+
+// Explain returns what the API's own failures say about a request. Any other is Unconfirmed.
+func (a *API) Explain(r *Request, f *Failure) (report Report) {
+	if a.explain != nil {
+		report = a.explain(r, f)
+	}
+	report.Ordered = report.Ordered || a.Ordered
+	return report
+}
+
+// Records divides a request that has had an Itemized response as that does.
+func (a *API) Records(r *Request) (records [][]byte) {
+	if a.records != nil {
+		return a.records(r.PlainBody())
+	}
+	for _, action := range SplitActions(r.PlainBody()) {
+		records = append(records, action.Text)
+	}
+	return records
 }
 
 // A Response is a 2xx response whose body has not been read.
@@ -98,24 +126,30 @@ type Response struct {
 	Redirected bool
 }
 
-// An Outcome is what a 2xx response says about its request.
+// An Outcome is what a response says about its request.
 type Outcome uint8
 
 // The outcomes.
 const (
 	Unconfirmed    Outcome = iota // any part may be stored
 	Confirmed                     // everything is stored
-	Itemized                      // each action has a result, and some have failed
-	PartlyRejected                // a part is rejected, and the API forbids a retry
-	WebPage                       // a login page, or the response of a webhook
+	Itemized                      // each record has a result, and some have failed
+	PartlyRejected                // a part is bad, and the rest is stored
+	// ProbablyPartlyRejected is the same, in words that a proxy or a wrong setting could cause too.
+	ProbablyPartlyRejected
+	WebPage // a login page, or the response of a webhook
 )
 
-// A Report is the meaning of a 2xx response. Its texts may quote the server, unfiltered.
+// A Report is the meaning of a response. Its texts may quote the server, unfiltered.
 type Report struct {
 	Outcome Outcome
 	Reason  string // for Unconfirmed and PartlyRejected, a clause that can follow "but"
 	Text    string // the server's own words, which follow Reason; for WebPage, its text
 	Items   []Item // for Itemized
+	// Invalid means that the API defines the response as being about the data of its request.
+	Invalid bool
+	// Ordered is API.Ordered, for this response.
+	Ordered bool
 }
 
 func unconfirmed(reason string) Report { return Report{Outcome: Unconfirmed, Reason: reason} }

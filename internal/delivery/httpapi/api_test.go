@@ -144,7 +144,7 @@ func TestWhatAStatusAndHeadersConfirm(t *testing.T) {
 	}
 }
 
-func TestOnlyAReceiverOfRemoteWriteDefinesInvalidData(t *testing.T) {
+func TestOnlyRemoteWriteAndLokiDefineInvalidData(t *testing.T) {
 	text := header("Content-Type", "text/plain; charset=utf-8")
 	for i, c := range []struct {
 		request *Request
@@ -154,9 +154,9 @@ func TestOnlyAReceiverOfRemoteWriteDefinesInvalidData(t *testing.T) {
 	}{
 		{toWrite1, 400, text, true}, {toWrite2, 400, header("Content-Type", "text/plain", samplesWritten, "0"), true},
 		{toWrite1, 500, text, false}, {toWrite1, 400, nil, false}, {toWrite1, 400, header("Content-Type", "text/html"), false},
-		{toWrite2, 400, text, false}, {toLoki, 400, text, false}, {toInflux, 400, text, false},
+		{toWrite2, 400, text, false}, {toLoki, 400, text, true}, {toLoki, 400, nil, false}, {toInflux, 400, text, false},
 	} {
-		if Of(c.request).MeansInvalidData(c.status, c.header) != c.want {
+		if Of(c.request).Explain(c.request, &Failure{Status: c.status, Header: c.header}).Invalid != c.want {
 			t.Errorf("case %d: want %t", i, c.want)
 		}
 	}

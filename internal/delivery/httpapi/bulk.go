@@ -13,10 +13,12 @@ import (
 	"net/url"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 )
 
 // bulk is the bulk API of Elasticsearch and OpenSearch. Its response has one result for each action, in their order.
+// A conflict and the badDocument types are final. Any other error may be the cluster's, even with 400, as at its limit of shards.
 var bulk = &API{
 	recognizes:  func(r *Request) bool { return strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/_bulk") },
 	acknowledge: acknowledgeBulk,
@@ -61,7 +63,7 @@ func SplitActions(body []byte) (actions []Action) {
 }
 
 // bulkPart requires the last action's document, because the next request's action would be taken for it. All requests with ids
-// share a series, since an action can name any index.
+// share a series, since an index can have several names.
 func bulkPart(r *Request, body []byte, _ int) *Part {
 	actions := SplitActions(body)
 	if actions == nil {
@@ -72,11 +74,32 @@ func bulkPart(r *Request, body []byte, _ int) *Part {
 		return nil
 	}
 	p := linesPart(r.URL.Path, bytes.TrimSpace(body))
-	p.Actions = len(actions)
+	p.Series, p.Actions = indexesOf(r, actions), len(actions)
 	if bytes.Contains(body, []byte(`"_id"`)) {
 		p.Series = append(p.Series, "documents with ids")
 	}
 	return p
+}
+
+var indexMember = regexp.MustCompile(`"_index"\s*:\s*"([^"]*)"`)
+
+// indexesOf returns the names by which actions address their indexes.
+func indexesOf(r *Request, actions []Action) (names []string) {
+	for _, action := range actions {
+		line, _, _ := bytes.Cut(bytes.TrimSpace(action.Text), []byte("\n"))
+		name := defaultIndex(r)
+		if match := indexMember.FindSubmatch(line); match != nil {
+			name = string(match[1])
+		}
+		if len(names) == 0 || names[len(names)-1] != "index "+name {
+			names = append(names, "index "+name)
+		}
+	}
+	return names
+}
+
+func defaultIndex(r *Request) string {
+	return strings.Trim(path.Base(path.Dir(path.Clean(r.URL.Path))), "/")
 }
 
 // widenFilter replaces filter_path by the narrowest filter that leaves a result for each action.
@@ -91,11 +114,26 @@ func widenFilter(u *url.URL) {
 	u.RawQuery = strings.Join(pairs, "&")
 }
 
-// An Item is the result of an action.
+// An Item is the result of one record, such as an action.
 type Item struct {
-	Status int    // of its error, or 0 if the action has succeeded
+	Record []byte
+	Status int    // of its error, or 0
 	Cause  string // may be empty
+	Bad    bool   // the error is the record's own, so that a repeat would fail too, or do harm
 	Exists bool   // the error is that "create" has found the document
+	Unread bool   // the server has stopped before it
+}
+
+// badDocument has the types of the errors that a document or its action causes.
+var badDocument = []string{
+	"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception", "document_missing_exception",
+	"invalid_index_name_exception",
+}
+
+func (r result) isBad() bool {
+	var cause struct{ Type string }
+	_ = json.Unmarshal(r.Error, &cause) // some servers send a string
+	return r.Status == http.StatusConflict || slices.Contains(badDocument, cause.Type)
 }
 
 // results are the "items" of a response.
@@ -144,7 +182,7 @@ func (r *results) add(byAction map[string]result) {
 		case !hasError && (status/100 == 2 || action == "delete" && status == http.StatusNotFound):
 			succeeded = true
 		case hasError, status != 0:
-			item.Status = cmp.Or(status, http.StatusBadRequest)
+			item.Status, item.Bad = cmp.Or(status, http.StatusBadRequest), result.isBad()
 		}
 		if hasError && r.failed < maxCauses {
 			item.Cause = string(result.Error[:min(len(result.Error), maxCause)])
@@ -176,6 +214,10 @@ func matchResults(actions []Action, s *summary) Report {
 	switch {
 	case matched && failed:
 		for i, action := range actions {
+			items[i].Record = action.Text
+			if !bytes.HasSuffix(action.Text, []byte("\n")) {
+				items[i].Record = append(slices.Clip(action.Text), '\n')
+			}
 			items[i].Exists = action.Name == "create" && items[i].Status == http.StatusConflict
 		}
 		return Report{Outcome: Itemized, Items: items}
@@ -229,7 +271,7 @@ var successOf = map[string]string{
 // writeItems writes a success for each action. The id is empty if the server will choose it.
 func writeItems(w io.Writer, r *Request) {
 	bounded := strings.HasPrefix(r.Header.Get("User-Agent"), "Fluent-Bit")
-	defaultIndex, _ := json.Marshal(strings.Trim(path.Base(path.Dir(path.Clean(r.URL.Path))), "/")) // a string never fails
+	inPath, _ := json.Marshal(defaultIndex(r)) // a string never fails
 	separator, written := "", 0
 	for name, line := range r.actionLines() {
 		var byName map[string]struct {
@@ -237,7 +279,7 @@ func writeItems(w io.Writer, r *Request) {
 			ID    json.RawMessage `json:"_id"`
 		}
 		_ = json.Unmarshal(line, &byName) // the server judges the line
-		index, id := cmp.Or(string(byName[name].Index), string(defaultIndex)), cmp.Or(string(byName[name].ID), `""`)
+		index, id := cmp.Or(string(byName[name].Index), string(inPath)), cmp.Or(string(byName[name].ID), `""`)
 		n, err := fmt.Fprintf(w, `%s{"%s":{"_index":%s,"_id":%s,%s}}`, separator, name, index, id, successOf[name])
 		separator, written = ",", written+n
 		if err != nil || bounded && written > fluentBitItems {

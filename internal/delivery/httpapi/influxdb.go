@@ -8,12 +8,22 @@ import (
 	"strings"
 )
 
-// influxDB is the line protocol's API in versions 1 to 3. After 400 or 422, the valid lines may be stored.
+// influxDB is the line protocol's API in versions 1 to 3. A "partial write" with 400 or 422 has stored the valid lines.
 var influxDB = &API{
 	recognizes:  isInfluxWrite,
 	acknowledge: acknowledgeWithoutContent,
 	confirm:     confirmWithoutContent,
+	explain:     explainInflux,
 	part:        influxPart,
+}
+
+var partialWrite = regexp.MustCompile(`^\s*\{.*"(error|message)"\s*:\s*"([\w ]+: )*partial write`)
+
+func explainInflux(_ *Request, f *Failure) Report {
+	if (f.Status == http.StatusBadRequest || f.Status == http.StatusUnprocessableEntity) && partialWrite.Match(f.Start) {
+		return Report{Outcome: PartlyRejected}
+	}
+	return Report{}
 }
 
 var influxPath = regexp.MustCompile(`/api/(v2/write|v3/write_lp)/?$`)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -27,6 +28,8 @@ type Part struct {
 	Size int
 	// Actions is the number of results that it gets from a bulk API.
 	Actions int
+	// Span is the time of its newest record, if the server has a time window.
+	Span Span
 
 	envelope string // everything besides the records that must be equal
 	encoding string
@@ -34,9 +37,26 @@ type Part struct {
 	assemble func(records [][]byte) []byte
 }
 
-// requestHeader matches the headers that describe one request or its sender, and do not affect what is stored.
-var requestHeader = regexp.MustCompile(`(?i)^(date|user-agent|retry-attempt|baggage|b3|x-b3-.*|.*trace.*|.*(request|correlation|opaque)-id|` +
-	`content-md5|.*digest|x-elastic-(client-meta|event-count|uncompressed-request-length)|x-sluice-id|sluice-properties)$`)
+// requestHeaders describe one request or its sender, and do not affect what is stored. Any other header may, so only these
+// exact names are left out of a joined request.
+var requestHeaders = []string{
+	"date", "user-agent", "retry-attempt", "x-sluice-id", "sluice-properties",
+	"traceparent", "tracestate", "baggage", "b3", "x-b3-traceid", "x-b3-spanid", "x-b3-parentspanid", "x-b3-sampled", "x-b3-flags",
+	"uber-trace-id", "x-amzn-trace-id", "x-cloud-trace-context", "sentry-trace", "elastic-apm-traceparent", "grpc-trace-bin",
+	"x-datadog-trace-id", "x-datadog-parent-id", "x-datadog-sampling-priority", "x-datadog-tags",
+	"request-id", "x-request-id", "correlation-id", "x-correlation-id", "x-opaque-id", "x-ms-client-request-id",
+	"content-md5", "digest", "content-digest", "repr-digest",
+	"x-elastic-client-meta", "x-elastic-event-count", "x-elastic-uncompressed-request-length",
+}
+
+func isRequestHeader(name string) bool { return slices.Contains(requestHeaders, strings.ToLower(name)) }
+
+// ForgetRequest removes the headers that are true only of a request's original body.
+func ForgetRequest(header http.Header) {
+	maps.DeleteFunc(header, func(name string, _ []string) bool {
+		return isRequestHeader(name) && name != "User-Agent" && name != "Sluice-Properties"
+	})
+}
 
 // Part returns nil if the request cannot be joined, or if its size exceeds limit.
 func (a *API) Part(r *Request, limit int) *Part {
@@ -52,13 +72,24 @@ func (a *API) Part(r *Request, limit int) *Part {
 		return nil
 	}
 	shared := maps.Clone(r.Header)
-	maps.DeleteFunc(shared, func(name string, _ []string) bool { return requestHeader.MatchString(name) })
+	maps.DeleteFunc(shared, func(name string, _ []string) bool { return isRequestHeader(name) })
+	if r.encoding() != "snappy" { // which is part of a protocol; a server that takes one of the others takes that of the first part
+		delete(shared, "Content-Encoding")
+	}
 	p.envelope += fmt.Sprintf("%q %q", r.URL.RequestURI(), shared) // a map is printed in the order of its keys
 	for i := range p.Series {
-		p.Series[i] += "\n" + r.Header.Get("X-Scope-OrgID") // the tenant of Loki, Mimir and Tempo
+		p.Series[i] += "\n" + r.target()
 	}
 	p.Size, p.encoding = max(len(r.Body), len(p.records)/plainFactor), r.encoding()
 	return p
+}
+
+// SizeAfter returns what the part counts in a request that begins with another, whose encoding it then gets.
+func (p *Part) SizeAfter(first *Part) int {
+	if p.encoding != first.encoding {
+		return max(p.Size, len(p.records))
+	}
+	return p.Size
 }
 
 // Fits reports whether two parts can share a request.
@@ -66,9 +97,7 @@ func (p *Part) Fits(other *Part) bool { return p.envelope == other.envelope }
 
 // Join returns the encoded body for parts that fit each other. It removes from the header of the first what is true only of that one.
 func Join(header http.Header, parts []*Part) []byte {
-	maps.DeleteFunc(header, func(name string, _ []string) bool {
-		return requestHeader.MatchString(name) && name != "User-Agent" && name != "Sluice-Properties"
-	})
+	ForgetRequest(header)
 	var records [][]byte
 	for _, p := range parts {
 		if len(p.records) > 0 {

@@ -11,7 +11,16 @@ import (
 )
 
 // otlp is OpenTelemetry's protocol. A success has an export response in protobuf or JSON, which may be empty.
-var otlp = &API{recognizes: isExport, acknowledge: acknowledgeOTLP, confirm: confirmExport, part: exportPart}
+// A partial success has stored all but the records that it counts, and forbids a retry.
+var otlp = &API{recognizes: isExport, acknowledge: acknowledgeOTLP, confirm: confirmExport, explain: explainExport, part: exportPart}
+
+// windowedPath matches the paths of OTLP at Loki, Prometheus and Mimir.
+var windowedPath = regexp.MustCompile(`/otlp/v1/(metrics|logs)/?$`)
+
+// explainExport leaves out 400, because a long run of old data would otherwise be tried at the pace of an outage.
+func explainExport(r *Request, f *Failure) Report {
+	return Report{Ordered: windowedPath.MatchString(r.URL.Path) && f.Status != http.StatusBadRequest}
+}
 
 var (
 	otlpPath   = regexp.MustCompile(`/v1\w*/(traces|metrics|logs|profiles)/?$`)
@@ -34,7 +43,7 @@ func acknowledgeOTLP(r *Request) Acknowledgement {
 // exportPart refuses profiles with a dictionary, which their records refer to.
 func exportPart(r *Request, body []byte, _ int) *Part {
 	const resourcesField = 1
-	series := r.URL.Path + contentType(r.Header) + r.encoding() // those differ only between exporters
+	series := r.URL.Path + contentType(r.Header) // that differs only between exporters
 	if isProtobuf(r.Header) {
 		return protobufPart(series, body, resourcesField)
 	}

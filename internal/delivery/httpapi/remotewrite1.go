@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"net/http"
 	"strings"
 )
@@ -11,18 +12,25 @@ var remoteWrite1 = &API{
 	recognizes:  func(r *Request) bool { return isProtobuf(r.Header) && r.encoding() == "snappy" },
 	acknowledge: acknowledgeWithoutContent,
 	confirm:     func(*Request, *Response) Report { return Report{Outcome: Confirmed} },
-	invalid:     hasInvalidSamples,
+	explain:     explainSamples,
 	seriesField: series1Field,
 	part: func(r *Request, body []byte, _ int) *Part {
-		return protobufPart(r.URL.Path, body, series1Field, metadataField)
+		const histogramField = 4
+		p := protobufPart(r.URL.Path, body, series1Field, metadataField)
+		if p != nil {
+			p.Span = newestSample(body, series1Field, histogramField)
+		}
+		return p
 	},
 }
 
 const series1Field, metadataField = 1, 3
 
-// hasInvalidSamples reports whether a response is a receiver's 400, which has plain text. Another type comes from a proxy.
-func hasInvalidSamples(status int, h http.Header) bool {
-	return status == http.StatusBadRequest && strings.HasPrefix(contentType(h), "text/plain")
+// explainSamples recognizes a receiver's 400, which has plain text; another type comes from a proxy. Prometheus 2.42 responds
+// with 500 to samples before its window. Either may have stored nothing, and a repeat does no harm.
+func explainSamples(_ *Request, f *Failure) Report {
+	tooOld := f.Status == http.StatusInternalServerError && bytes.HasPrefix(f.Start, []byte("too old sample"))
+	return Report{Invalid: f.isPlainText() && (f.Status == http.StatusBadRequest || tooOld)}
 }
 
 // NeedsSnappy reports whether a request is remote write in an encoding that its sender gives up after 415. The relay

@@ -20,13 +20,16 @@ var remoteWrite2 = &API{
 	acknowledge: acknowledgeWritten,
 	memory:      snappyMemory,
 	confirm:     confirmWritten,
-	invalid:     func(status int, h http.Header) bool { return hasInvalidSamples(status, h) && hasCounts(h) },
+	explain: func(r *Request, f *Failure) Report {
+		return Report{Invalid: explainSamples(r, f).Invalid && hasCounts(f.Header)}
+	},
 	seriesField: series2Field,
 	part: func(r *Request, body []byte, _ int) *Part {
 		if mergeSymbols([][]byte{body}) == nil {
 			return nil
 		}
-		return &Part{Series: []string{r.URL.Path}, records: body, assemble: mergeSymbols}
+		const histogramField = 3
+		return &Part{Series: []string{r.URL.Path}, Span: newestSample(body, series2Field, histogramField), records: body, assemble: mergeSymbols}
 	},
 }
 

@@ -94,7 +94,7 @@ func (t *Transform) Changes(property string) bool { return t != nil && t.without
 
 // Apply changes m, whose new parts are appended to room. An error is the message's for good.
 func (t *Transform) Apply(room []byte, m *message.Message) (_ []byte, err error) {
-	if t.body != nil {
+	if _, ready := message.Property(m.Properties, httpprops.Leftover); t.body != nil && !ready {
 		if encoding, ok := message.Property(m.Properties, httpprops.ContentEncoding); ok {
 			return room, fmt.Errorf("the route's body template cannot take a body with Content-Encoding %.32q", encoding)
 		}

@@ -122,3 +122,7 @@ func staysBelow(escaped string) bool {
 	return err == nil && escapedPath.MatchString(escaped) && !escapingPath.MatchString(path) &&
 		utf8.ValidString(path) && !strings.ContainsFunc(path, unicode.IsControl)
 }
+
+// Leftover marks a dead letter whose body is not its producer's, but is ready for the server. It has been through the route's
+// template, and no checksum in a header of the producer fits it.
+const Leftover = "SLUICE_LEFTOVER"

@@ -89,10 +89,11 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 			}
 			d := newServer(t, respond).driver(Options{URL: "/_bulk", Raw: seed%4 > 0, Gzip: seed%5 == 0})
 			dead, waiting := deliver(t, d, ms)
-			if seed >= 60 && lossy { // a cut response is a new kind of failure, for which the joined messages are no witnesses
-				later := forwardtest.Spooled(30, 32) // an experiment takes two
-				later[0].Body, later[1].Body = []byte(indexing("later")), []byte(indexing("last"))
-				more, left := deliver(t, d, slices.Concat(ms[len(ms)-waiting:], later))
+			// Messages that were stored during another kind of failure are no witnesses.
+			for n := len(ms); waiting > 0 && n < 40; n++ {
+				ms = append(ms, forwardtest.Spooled(n, n+1)...)
+				ms[n].Body = []byte(indexing(fmt.Sprint("later", n)))
+				more, left := deliver(t, d, ms[n-waiting:])
 				dead, waiting = append(dead, more...), left
 			}
 			if !slices.Equal(dead, slices.Compact(bad)) || waiting > 0 {

@@ -27,14 +27,30 @@ func classify(r *response, settings string) error {
 	case r.tooLarge():
 		return &forward.RejectedError{Reason: r.text}
 	}
+	return suspect(r, settings)
+}
+
+func suspect(r *response, settings string) *forward.SuspectError {
 	if r.asksForPause() || r.status >= http.StatusInternalServerError {
 		settings = serverSettings
 	}
-	definite := r.status/100 == 4 && !r.asksForPause()
 	return &forward.SuspectError{
-		Err: withPause(r), Settings: settings, Code: r.status, Ordered: r.ordered,
-		Definite: definite, Exact: definite && r.invalidData, PauseStated: retryAfter(r.header, time.Now()) > 0,
+		Err: withPause(r), Settings: settings, Code: r.status, Ordered: r.Ordered,
+		Definite: r.findsFault(), Exact: r.findsFault() && r.Invalid, PauseStated: retryAfter(r.header, time.Now()) > 0,
 	}
+}
+
+// findsFault reports whether a response blames the request, so that its sender would not repeat it.
+func (r *response) findsFault() bool { return (r.status/100 == 4 || r.Invalid) && !r.asksForPause() }
+
+// withLetter says in a refusal how its message is to be kept, and returns it.
+func withLetter(err error, letter forward.Letter) error {
+	if e, ok := errors.AsType[*forward.SuspectError](err); ok {
+		e.Letter = letter
+	} else if rejection := forward.Rejection(err); rejection != nil {
+		rejection.Letter, rejection.Retry = letter, false
+	}
+	return err
 }
 
 // isOutage reports whether a response is about the way to the server, the login, or the state of a sidecar's input.

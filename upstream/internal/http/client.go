@@ -104,8 +104,10 @@ type call struct {
 	source forward.Source // zero if the call has no messages
 	before func(*conn)    // if not nil, runs before the request is written
 
-	api        *httpapi.API // reads a 2xx response; nil if the call has no messages
+	api        *httpapi.API // reads the response; nil if the call has no messages
 	redirected bool
+	// mayLackTenant means that the login has served other series, but never this one. Its 401 must not slow them down.
+	mayLackTenant bool
 }
 
 // A response is also the error of a call that has failed with it.
@@ -114,11 +116,9 @@ type response struct {
 	header http.Header
 	text   string // safe to show
 
-	redirected     bool
-	cutOff         bool // its body is incomplete
-	ordered        bool // see httpapi.API
-	invalidData    bool // the protocol defines it as being about the messages
-	httpapi.Report      // of a 2xx response
+	redirected bool
+	cutOff     bool // its body is incomplete
+	httpapi.Report
 }
 
 // but returns the response with a clause that says why it is no success.
@@ -228,9 +228,12 @@ func (c *client) newRequest(call call) *http.Request {
 func (c *client) finish(call call, resp *reply, location *url.URL) *response {
 	r := &response{status: resp.StatusCode, header: resp.Header, redirected: call.redirected, cutOff: resp.broken, Report: resp.report}
 	if r.fromInput() { // it stores the requests of every API in the same way
-		r.Outcome, r.invalidData = httpapi.Confirmed, r.status == http.StatusBadRequest
-	} else if call.api != nil && !call.redirected {
-		r.ordered, r.invalidData = call.api.Ordered, call.api.MeansInvalidData(r.status, r.header)
+		r.Outcome, r.Invalid = httpapi.Confirmed, r.status == http.StatusBadRequest
+	} else if call.api != nil && !r.ok() {
+		r.Report = call.api.Explain(c.asReceived(call), &httpapi.Failure{Status: r.status, Header: r.header, Start: resp.start})
+		r.Invalid = r.Invalid && !call.redirected
+	} else if call.api != nil {
+		r.Ordered = call.api.Ordered
 	}
 	r.text = strings.TrimSpace(fmt.Sprintf("%s responds with %d %s", c.pool.address, r.status, http.StatusText(r.status)))
 	switch {
@@ -242,7 +245,7 @@ func (c *client) finish(call call, resp *reply, location *url.URL) *response {
 	default:
 		r.text = strings.TrimSuffix(r.text+": "+c.quote(httpapi.Text(r.header, resp.start)), ": ")
 	}
-	if r.status == http.StatusUnauthorized {
+	if r.status == http.StatusUnauthorized && !call.mayLackTenant {
 		c.pool.link.Revoked(c.pool.address, r)
 	}
 	return r

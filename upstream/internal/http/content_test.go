@@ -44,7 +44,7 @@ func asRemoteWrite(ms []message.Message) []message.Message {
 // deliver sends as a route does, with probes, for up to 30 minutes. It returns the offsets of the dead letters and how many messages still wait.
 func deliver(t *testing.T, d *Driver, ms []message.Message) (dead []int64, waiting int) {
 	b := forwardtest.Orders(0, ms)
-	b.MayProbe = true
+	b.MayProbe, b.KeepsContent = true, true
 	movedAt := time.Now()
 	for began := time.Now(); len(b.Messages) > 0 && time.Since(began) < 30*time.Minute; {
 		r := d.Start(t.Context(), b).Wait()

@@ -2,7 +2,7 @@
 // message once (cursor.go). Any other server receives at least once.
 //
 //	publisher.go ─▶ round.go ─▶ encode.go, join.go ─▶ client.go ─▶ pool.go ─▶ link
-//	     └─ request.go ─▶ classify.go, limits.go; for a 2xx response, package httpapi, bulk.go and portal.go
+//	     └─ request.go ─▶ package httpapi, classify.go, items.go, leftover.go, limits.go, portal.go
 //
 // Each source has one round of requests in flight. All locks but a source's State are leaves.
 package http

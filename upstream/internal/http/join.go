@@ -2,13 +2,11 @@ package http
 
 import (
 	"crypto/sha256"
-	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -34,14 +32,16 @@ func (p *publisher) joins() bool {
 
 // allowJoining gives the request of a relayed message its part, if the API has one for it.
 func (r *request) allowJoining(m *message.Message) {
+	if r.call.api.Vague && r.t.LeftoversFull && !r.t.Backlog { // only a request that goes alone may leave a gap; see mayDiscard
+		return
+	}
 	part := r.call.api.Part(r.d.client.asReceived(r.call), r.d.size.get())
 	if part == nil {
 		return
 	}
-	edge := string(origin.Of(m.Properties))
-	r.series = map[series]bool{}
+	r.edge, r.span, r.series = string(origin.Of(m.Properties)), part.Span, map[series]bool{}
 	for _, name := range part.Series {
-		r.series[series{edge, name}] = true
+		r.series[series{r.edge, name}] = true
 	}
 	r.parts, r.size = []*httpapi.Part{part}, part.Size
 	r.members[0].actions, r.members[0].fingerprint = part.Actions, cargo.Fingerprint(m)
@@ -58,15 +58,19 @@ func (r *request) sharesSeries(next *request) bool {
 	return false
 }
 
-// join appends a request with which it shares a series, if it fits.
+// join appends a request, if it fits.
 func (r *request) join(next *request) bool {
-	full := len(r.parts) >= maxJoined-r.memory().joinPenalty || r.size+next.size > r.d.size.get()
-	if full || r.call.method != next.call.method || !r.parts[0].Fits(next.parts[0]) {
+	if r.parts == nil || next.parts == nil || r.edge != next.edge || r.call.method != next.call.method || !r.parts[0].Fits(next.parts[0]) {
+		return false
+	}
+	size := r.size + next.parts[0].SizeAfter(r.parts[0])
+	span, brief := r.span.With(next.span)
+	if len(r.parts) >= maxJoined || size > r.d.size.get() || !brief {
 		return false
 	}
 	r.parts = append(r.parts, next.parts...)
 	r.members = append(r.members, next.members...)
-	r.size += next.size
+	r.size, r.span = size, span
 	maps.Copy(r.series, next.series)
 	return true
 }
@@ -80,18 +84,6 @@ func (r *request) assemble() {
 	}
 	h.Write(r.call.body)
 	r.key = uuidOf(h)
-}
-
-// rejectTogether settles a joined request of which the server has rejected a part. Nothing tells which message that belongs to, and
-// a search would store the others several times. Later requests are smaller, in case such data is frequent.
-func (r *request) rejectTogether(resp *response) {
-	rejection := &forward.RejectedError{
-		Reason: fmt.Sprintf("%s; that concerns %d requests which were sent as one%s", resp.text, len(r.members), replayWarning),
-	}
-	for _, m := range r.members {
-		m.slot.Err = rejection
-	}
-	r.memory().joinPenalty = maxJoined - len(r.members)/2
 }
 
 // mayExceedLimit reports whether a response to a relayed request counts like a 413. Some servers limit the records of a

@@ -99,7 +99,7 @@ func TestPartialSuccessOfJoinedRequestsIsNotRepeated(t *testing.T) {
 			}
 		})).driver(Options{})
 		dead, waiting := deliver(t, d, relayedWith(1000, `{"resourceLogs":[%d]}`, "/v1/logs"))
-		if !slices.Equal(sizes, []int{1, 512, 1, 257, 229}) || len(dead) != 512 || dead[0] != 1 || waiting > 0 {
+		if !slices.Equal(sizes, []int{1, 512, 487}) || !slices.Equal(dead, []int64{1}) || waiting > 0 {
 			t.Errorf("requests of %v; %d dead letters, %d wait", sizes, len(dead), waiting)
 		}
 	})

@@ -77,7 +77,7 @@ func (p *publisher) isStored(u *unanswered, from int64) (bool, error) {
 	}
 	for _, body := range u.Refused {
 		resp, err := p.ask(u.call, body)
-		if err != nil || !resp.invalidData {
+		if err != nil || !resp.Invalid {
 			return false, err
 		}
 	}

@@ -4,11 +4,12 @@ import "maps"
 
 // A memory is what the driver keeps between the batches of a source. The source's State guards it.
 type memory struct {
-	epoch       string
-	remainders  []*remainder  // by rising offset
-	unanswered  []*unanswered // see lookUp
-	found       fingerprints  // of the messages that a lookup has found
-	joinPenalty int           // by how much maxJoined is lowered
+	epoch      string
+	remainders []*remainder  // by rising offset
+	unanswered []*unanswered // see lookUp
+	found      fingerprints  // of the messages that a lookup has found
+	// unauthorized means that the first message has just got 401, which pauses all logins.
+	unauthorized bool
 }
 
 // memory returns that of the batch's source, without what concerns messages that the source has passed.
@@ -32,7 +33,7 @@ func (p *publisher) memory() *memory {
 
 // Close implements forward.Publisher.
 func (p *publisher) Close() {
-	if m := p.loaded; m != nil && len(m.remainders)+len(m.unanswered)+len(m.found)+m.joinPenalty > 0 {
+	if m := p.loaded; m != nil && (len(m.remainders)+len(m.unanswered)+len(m.found) > 0 || m.unauthorized) {
 		p.d.memories.Store(p.t.Source, m)
 	}
 }

@@ -3,6 +3,7 @@ package http
 import (
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -38,4 +39,27 @@ func TestProbesCostNoSamplesOfRemoteWrite(t *testing.T) {
 			}
 		})
 	}
+}
+
+// In a queue that several APIs share, the refused request may be of one without a time window.
+func TestNoProbeOvertakesAnUntriedRequestOfRemoteWrite(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		ms := relayedWith(60, "%02d", "/hook")
+		asRemoteWrite(ms[10:])
+		s := newServer(t, func(w http.ResponseWriter, r received) {
+			if r.body < "10" {
+				w.WriteHeader(http.StatusBadRequest)
+			}
+		})
+		dead, waiting := deliver(t, s.driver(Options{}), ms)
+		var samples []string
+		for _, r := range s.received() {
+			if r.body >= "10" {
+				samples = append(samples, r.body)
+			}
+		}
+		if len(dead) != 10 || waiting > 0 || len(samples) != 50 || !slices.IsSorted(samples) {
+			t.Errorf("dead letters %v, %d wait, samples %v", dead, waiting, samples)
+		}
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -45,17 +46,19 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	if st := p.t.State; st.Ticket == 0 {
 		c, err := p.d.claimCursor(p.ctx, &st.Note)
 		if errors.Is(err, errNoCursors) {
-			caps := forward.Caps{Dedup: forward.DedupNone, Probes: true, Rounds: true}
-			if p.replays(&ms[0]) {
-				caps.Series = relayTarget
-			}
-			return caps, nil
+			return forward.Caps{Dedup: forward.DedupNone, Probes: true, Rounds: true, Windowed: hasWindow}, nil
 		} else if err != nil {
 			return forward.Caps{}, err
 		}
 		p.t.Resume(forward.Site{Broker: siteName, Cluster: p.d.cluster()}, &c)
 	}
 	return forward.Caps{Dedup: forward.DedupCursor}, nil
+}
+
+// hasWindow reports whether a message is a relayed request of an API with a time window.
+func hasWindow(m *message.Message) bool {
+	r := httpapi.Relayed(m.Properties)
+	return r != nil && httpapi.Of(r).Ordered
 }
 
 func (p *publisher) hasGapRecords() bool {
@@ -67,6 +70,12 @@ func (p *publisher) replays(m *message.Message) bool { return !p.d.url.Input && 
 
 // Prepare implements forward.Publisher.
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
+	if m := p.memory(); m.unauthorized {
+		m.unauthorized = false
+		if p.t.Probe { // only another request can show that the login works
+			p.d.client.pool.link.RetryNow()
+		}
+	}
 	err := p.lookUp(ms, slots)
 	if err != nil {
 		return nil, err
@@ -118,6 +127,10 @@ func (p *publisher) newRequest(ms []message.Message, slots []forward.Slot) (_ *r
 	}
 	r.call.api = httpapi.Of(d.client.asReceived(r.call))
 	r.call.api.Prepare(r.call.url)
+	r.call.mayLackTenant = p.t.Unproven()
+	if property(&ms[0], httpprops.Leftover) != "" {
+		httpapi.ForgetRequest(r.call.header)
+	}
 	r.key = idempotencyKey(source, ms, &r.call)
 	for i := range ms {
 		if !slots[i].Remembered {

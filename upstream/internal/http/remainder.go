@@ -12,13 +12,16 @@ import (
 // maxRemainders bounds the remainders of a source: those of a joined request, and those of messages sent ahead.
 const maxRemainders = 2*maxJoined + 128
 
-// A remainder is what a bulk API has not stored of a message with several actions. Such a message shares no raw batch.
+// A remainder is what a server has not stored of a message with several records. Such a message shares no raw batch.
 // To the forward.Core its outcome is unknown, so if the remainder is forgotten, the repeat is reported.
 type remainder struct {
 	key     string // of idempotency, of the whole request
 	offset  int64
-	missing []int // indexes of actions
+	missing []int // indexes of the records that are to be sent again
 	certain bool  // no attempt may have stored one of them
+
+	bad       []byte // the records that are not
+	badReason string
 }
 
 // setRemainder replaces a message's remainder, or removes it if rest is nil. Beyond maxRemainders, it drops the one that is needed last.
@@ -31,18 +34,19 @@ func (m *memory) setRemainder(of member, rest *remainder) {
 	m.remainders = list[:min(len(list), maxRemainders)]
 }
 
-// resume leaves out the actions that earlier attempts have stored, and reports whether there are any.
+// resume leaves out the records that earlier attempts have settled, and reports whether there are any.
 func (r *request) resume() bool {
 	list, m := r.memory().remainders, &r.members[0]
 	at := slices.IndexFunc(list, func(rest *remainder) bool { return rest.key == m.key })
 	if at < 0 {
 		return false
 	}
-	actions := httpapi.SplitActions(r.d.client.asReceived(r.call).PlainBody())
+	records := r.call.api.Records(r.d.client.asReceived(r.call))
+	httpapi.ForgetRequest(r.call.header)
 	m.rest, m.slot.FirstCopy = list[at], list[at].certain
 	var body []byte
 	for _, i := range m.rest.missing {
-		body = append(body, actions[i].Text...)
+		body = append(body, records[i]...)
 	}
 	r.call.body = httpapi.Encode(strings.ToLower(r.call.header.Get("Content-Encoding")), body)
 	return true

@@ -2,6 +2,7 @@ package http
 
 import (
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -19,6 +20,8 @@ type request struct {
 	members  []member
 	parts    []*httpapi.Part // one for each member, or nil if it cannot be joined
 	series   map[series]bool // of the parts
+	edge     string          // from which they come
+	span     httpapi.Span    // of the parts
 	covered  int             // messages that it was made from, the remembered ones among them too
 	size     int             // that it counts against the sizeLimit
 	ticketed bool            // it moves a cursor
@@ -52,13 +55,23 @@ func (r *request) markMember(m member, status forward.Status) {
 	switch {
 	case m.rest == nil:
 	case status == forward.Stored:
-		r.memory().setRemainder(m, nil)
+		r.finishMember(m, m.rest)
+		return
 	case status == forward.Unknown:
 		m.rest.certain = false
 	default:
 		status = forward.Unknown // a part of the message is stored
 	}
 	m.slot.Status, m.slot.Err = status, nil
+}
+
+// finishMember settles a message of which no record is missing any more. rest may have bad ones.
+func (r *request) finishMember(m member, rest *remainder) {
+	r.memory().setRemainder(m, nil)
+	m.slot.Status, m.slot.Err = forward.Stored, nil
+	if leftover := r.leftoverOf(rest); leftover != nil {
+		m.slot.Status, m.slot.Err, m.slot.Witness = forward.Unknown, leftover, true
+	}
 }
 
 // exchange waits for the response. It may run beside that of other requests.
@@ -102,7 +115,9 @@ func (r *request) settle() error {
 		d.size.exceeded(len(r.members), r.size)
 		err = fmt.Errorf("%w, after %d bytes from offset %d of %s", err, len(r.call.body), r.members[0].slot.Offset, r.t.Source.Topic)
 	}
-	return &forward.ClosedError{Err: err, After: time.Since(r.triedAt), Tried: !r.triedAt.IsZero() && d.client.serverResponds(r.ctx, r.call.url.Host)}
+	closed := &forward.ClosedError{Err: err, After: time.Since(r.triedAt), Letter: r.letter(true)}
+	closed.Tried = !r.triedAt.IsZero() && d.client.serverResponds(r.ctx, r.call.url.Host)
+	return closed
 }
 
 // stayIdle begins a trial, unless the connection ends first.
@@ -117,6 +132,9 @@ func (r *request) stayIdle(c *conn) {
 
 // judge completes the slots, and returns the error that ends the batch, or nil.
 func (r *request) judge(resp *response) error {
+	if r.joined() && r.t.KeepsContent {
+		defer r.mergeLeftovers()
+	}
 	if !resp.ok() {
 		return r.judgeFailure(resp)
 	}
@@ -125,33 +143,38 @@ func (r *request) judge(resp *response) error {
 	switch resp.Outcome {
 	case httpapi.Confirmed, httpapi.WebPage: // checkPage has accepted it
 		r.mark(forward.Stored)
-		r.memory().joinPenalty = max(r.memory().joinPenalty-1, 0)
 		return nil
 	case httpapi.Itemized:
 		return r.judgeItems(resp)
 	}
 	r.mark(forward.Unknown)
 	resp = resp.but(resp.Reason + health.Because(r.d.client.quote(resp.Text)))
-	switch {
-	case resp.Outcome != httpapi.PartlyRejected:
+	if resp.Outcome != httpapi.PartlyRejected || !r.takesWord(resp) {
 		return r.refusal(resp)
-	case r.joined():
-		r.rejectTogether(resp)
-		return nil
 	}
-	return &forward.RejectedError{Reason: resp.text + replayWarning}
+	r.keepRequest(resp)
+	return nil
 }
 
 func (r *request) judgeFailure(resp *response) error {
+	partly := resp.Outcome == httpapi.PartlyRejected || resp.Outcome == httpapi.ProbablyPartlyRejected
+	switch {
+	case r.hasGapRecords():
+	case resp.Outcome == httpapi.Itemized:
+		return r.judgeItems(resp)
+	case partly && r.takesWord(resp):
+		r.keepRequest(resp)
+		return nil
+	}
 	if r.storedNothing(resp) {
 		r.mark(forward.Refused)
 	} else {
 		r.mark(forward.Unknown)
 	}
-	if resp.ordered && resp.invalidData && !r.members[0].slot.FirstCopy {
+	if resp.Ordered && resp.Invalid && !r.members[0].slot.FirstCopy {
 		resp.text += "; an earlier attempt may have stored it"
 	}
-	if resp.tooLarge() || r.mayExceedLimit(resp) {
+	if resp.tooLarge() || (r.mayExceedLimit(resp) && !partly) {
 		r.d.size.exceeded(len(r.members), r.size)
 	}
 	return r.refusal(resp)
@@ -159,13 +182,29 @@ func (r *request) judgeFailure(resp *response) error {
 
 // refusal returns the error for a response that concerns the whole request.
 func (r *request) refusal(resp *response) error {
+	deniesAccess := resp.status == http.StatusUnauthorized || resp.aboutURL() // which must not end the retries of a dead letter
+	letter := r.letter(!resp.ok() && (!resp.findsFault() || (r.t.Once && deniesAccess)))
 	switch {
 	case r.hasGapRecords() && !r.d.url.Input && resp.wantsOnlyData():
 		return forward.ErrUnwanted
+	case r.target != "" && resp.status == http.StatusUnauthorized && !resp.fromInput() && r.t.Proven(): // it may lack its tenant
+		r.memory().unauthorized = !r.t.Probe
+		e := suspect(resp, relaySettings)
+		e.Definite = false // for a replay, since the login may be the cause
+		return withLetter(e, letter)
 	case r.target != "":
-		return classify(resp, relaySettings)
+		return withLetter(classify(resp, relaySettings), letter)
 	case resp.aboutURL():
-		return classify(resp, accessSettings)
+		return withLetter(classify(resp, accessSettings), letter)
 	}
-	return classify(resp, formatSettings)
+	return withLetter(classify(resp, formatSettings), letter)
+}
+
+// letter says how the request is to be kept if it has one message. transient means that its sender would repeat it.
+func (r *request) letter(transient bool) forward.Letter {
+	letter := forward.Letter{Retry: transient && r.target != ""}
+	if rest := r.members[0].rest; rest != nil && len(r.members) == 1 {
+		letter.Content, letter.Bad = r.content(), r.leftoverOf(rest)
+	}
+	return letter
 }

@@ -3,6 +3,7 @@ package http
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -52,7 +53,7 @@ func (r *round) unordered() bool {
 	return r.t.Unordered && !r.t.KeepKeyOrder && r.t.State.Ticket == 0 && !r.hasGapRecords()
 }
 
-// add joins next to the last request of its series, or gives it a connection. It returns false if next must wait.
+// add joins next to the last request of its series, or to any if it has none, or gives it a connection. It returns false if next must wait.
 func (r *round) add(next *request) bool {
 	var related []*request
 	for _, earlier := range r.requests {
@@ -64,6 +65,9 @@ func (r *round) add(next *request) bool {
 		return false
 	}
 	if len(related) > 0 && related[len(related)-1].join(next) {
+		return true
+	}
+	if len(related) == 0 && slices.ContainsFunc(r.requests, func(earlier *request) bool { return earlier.join(next) }) {
 		return true
 	}
 	independent := next.parts != nil && len(related) == 0 || len(r.requests) == 0

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -28,6 +29,11 @@ const (
 // option, limits such as that of an index entry, and a RAISE or ASSERT in PL/pgSQL.
 var dataClasses = []string{"21", "22", "23", "44", "54", "P0"}
 
+// serverClasses have the errors that no row causes: those of the connection, the transaction's state, the login, the database,
+// a conflict with another transaction, resources, an operator's intervention, the system and its files. Internal errors are
+// not among them, because extensions such as PostGIS report bad input so.
+var serverClasses = []string{connectionException, "25", "28", "3D", transactionRollback, "53", "57", "58", "F0"}
+
 var errUnexpected = errors.New("the server's response does not match the request")
 
 // A serverError is a response with which the server has aborted a transaction.
@@ -45,14 +51,14 @@ func describe(e *pgconn.PgError) string {
 
 func classOf(e *pgconn.PgError) string { return e.Code[:min(2, len(e.Code))] }
 
-// concernsData reports whether a row may be the cause. An error with a position is one in the statement's text.
-func (e *serverError) concernsData() bool {
-	return slices.Contains(dataClasses, classOf(e.PgError)) && e.Code != sequenceExhausted && e.Position == 0
+// concernsServer reports whether no row can be the cause. An error with a position is one in the statement's text.
+func (e *serverError) concernsServer() bool {
+	return slices.Contains(serverClasses, classOf(e.PgError)) || e.Code == sequenceExhausted || e.Code == lockNotAvailable || e.Position > 0
 }
 
 // sparesConnection reports whether the error is no reason to look for another server at the address.
 func (e *serverError) sparesConnection() bool {
-	return e.concernsData() || e.Code == undefinedTable || e.Code == lockNotAvailable || classOf(e.PgError) == transactionRollback
+	return !e.concernsServer() || e.Code == undefinedTable || e.Code == lockNotAvailable || classOf(e.PgError) == transactionRollback
 }
 
 func hasCode(err error, code string) bool {
@@ -79,8 +85,13 @@ func (e *connectionError) Unwrap() error { return e.err }
 // refusal classifies an error of the statement that stores rows, or of their commit.
 func (d *Driver) refusal(e *serverError) error {
 	switch {
-	case !e.concernsData():
+	case e.concernsServer():
 		return fmt.Errorf("cannot store rows: %w", e)
+	case !slices.Contains(dataClasses, classOf(e.PgError)): // no list of classes tells a bad row from a bad statement
+		code, _ := strconv.ParseInt(e.Code, 36, 32) // five letters or digits
+		return &forward.SuspectError{
+			Err: fmt.Errorf("cannot store rows: %w", e), Settings: "the table or statement, and the user's rights", Code: int(code), Definite: true,
+		}
 	case e.Code == checkViolation && e.ConstraintName == "" && e.TableName != "": // all rows meet a partition that was not made in time
 		return &forward.SuspectError{Err: e, Settings: "the table's partitions", Code: 1, Definite: true}
 	case e.Code == notNullViolation && d.ownsTable() && !slices.Contains(columnNames, e.ColumnName):

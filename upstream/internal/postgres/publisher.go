@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
@@ -45,7 +46,7 @@ func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
 		}
 		t.Resume(p.d.site, &cursor)
 	}
-	return forward.Caps{Dedup: forward.DedupCursor}, nil
+	return forward.Caps{Dedup: forward.DedupCursor, DryRuns: true}, nil
 }
 
 func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward.Request, error) {
@@ -103,12 +104,26 @@ func (r *request) Send() (n int, err error) {
 		encoding.Go(func() { r.ahead = r.encode(r.rest) })
 		defer encoding.Wait()
 	}
-	if r.d.ownsTable() {
+	if r.transfer.Probe {
+		r.err = r.dryRun()
+	} else if r.d.ownsTable() {
 		r.err = r.d.withTable(r.ctx, r.d.rows, r.commit)
 	} else {
 		r.err = r.commit()
 	}
 	return len(r.slots), r.err
+}
+
+// dryRun finds out whether the server would store the rows. It checks deferred constraints too, and leaves the cursor alone.
+func (r *request) dryRun() error {
+	forward.Mark(r.slots, forward.Refused)
+	commands := append(slices.Clip(r.store), command{sql: "SET CONSTRAINTS ALL IMMEDIATE"})
+	_, err := r.d.transactUntil(r.ctx, "ROLLBACK", commands)
+	if response, aborted := errors.AsType[*serverError](err); aborted {
+		return r.d.refusal(response)
+	}
+	r.slots[0].Witness = err == nil
+	return err
 }
 
 // commit runs the transaction, and gives the slots its outcome.

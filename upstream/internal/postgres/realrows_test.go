@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
@@ -128,6 +129,30 @@ func TestBadRowIsRejectedAlone(t *testing.T) {
 			requireEqual(t, s.SQL(`SELECT count(*), count(DISTINCT id) FROM readings`), "99|99")
 		})
 	}
+}
+
+// No class of these errors says whether the row or the statement is at fault.
+func TestRowIsRejectedIfALaterOneWouldBeStored(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	s.SQL(`CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+			IF NEW.n BETWEEN 37 AND 42 THEN RAISE 'implausible' USING errcode = 'RD001'; END IF; RETURN NEW; END $$;
+		CREATE TABLE vetted (n int, stored serial);
+		CREATE CONSTRAINT TRIGGER t AFTER INSERT ON vetted INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION refuse()`)
+	d := startOn(t, s, "", `INSERT INTO vetted SELECT (m->'body'->>'n')::int FROM jsonb_array_elements($1) m`)
+	var rejected []int64
+	for ms := readings(0, 100); len(ms) > 0; {
+		accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+		if ms = ms[accepted:]; forward.Rejection(err) != nil {
+			rejected, ms = append(rejected, ms[0].QueueOffset), ms[1:]
+		} else if err != nil && ms[0].QueueOffset != 37 {
+			t.Fatalf("the row at %d waits: %v", ms[0].QueueOffset, err)
+		} else if err != nil {
+			time.Sleep(time.Second) // the experiment takes its time
+		}
+	}
+	requireEqual(t, rejected, 37, 38, 39, 40, 41, 42)
+	requireEqual(t, s.SQL(`SELECT count(*), array_agg(n ORDER BY stored) = array_agg(DISTINCT n ORDER BY n) FROM vetted`), "94|t")
 }
 
 func TestFaultOfTheDatabaseIsAnOutage(t *testing.T) {

@@ -38,6 +38,11 @@ const setUp = `SELECT set_config('lock_timeout',$1,true), CASE current_setting('
 // transact runs commands as one transaction in one round trip. After a *serverError nothing is committed.
 // sent is false if the server has not got the request.
 func (d *Driver) transact(ctx context.Context, commands ...command) (sent bool, err error) {
+	return d.transactUntil(ctx, "COMMIT", commands)
+}
+
+// transactUntil is transact with the statement that ends the transaction.
+func (d *Driver) transactUntil(ctx context.Context, end string, commands []command) (sent bool, err error) {
 	p := d.pool
 	c, err := p.borrow(ctx)
 	if err != nil {
@@ -48,7 +53,7 @@ func (d *Driver) transact(ctx context.Context, commands ...command) (sent bool, 
 	// The explicit block keeps a procedure from committing the cursor without its rows.
 	all := []command{{sql: "BEGIN"}, {sql: setUp, parameters: text(decimal(min(p.timeout/2, time.Hour).Milliseconds())), rows: &state}}
 	before, began := len(all), time.Now()
-	completed, size, err := c.run(ctx, append(append(all, commands...), command{sql: "COMMIT"}))
+	completed, size, err := c.run(ctx, append(append(all, commands...), command{sql: end}))
 	d.CountWire(size)
 	if len(state) == 1 && len(state[0]) == 3 {
 		d.noteStart(state[0][2])

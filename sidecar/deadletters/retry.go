@@ -1,0 +1,121 @@
+package deadletters
+
+import (
+	"slices"
+	"time"
+)
+
+// This file tries letters again whose producers would have repeated them. They stay refused meanwhile, also on disk, so
+// a retry costs no rename, and nothing waits for it. The oldest letter of each queue is tried, and one other in turn,
+// in case the oldest is bad. When one of those passes, all the others follow.
+
+const retryFor, retryEvery = 24 * time.Hour, 30 * time.Second
+
+// A retry says why a refused letter is being sent.
+type retry uint8
+
+const (
+	notRetried retry = iota
+	onTrial
+	following // a trial has passed
+)
+
+// retries is the schedule of one upstream.
+type retries struct {
+	last  time.Time // zero while it has no letter to try
+	turns int
+}
+
+// retryUntil returns the end of the retries for a message that has just been refused, or zero if it gets none.
+func (s *Store) retryUntil(h *header) time.Time {
+	if s.o.MayRetry == nil || !s.o.MayRetry(h.Topic, time.UnixMilli(h.Stored)) {
+		return time.Time{}
+	}
+	return time.Now().Add(retryFor).UTC().Truncate(time.Second)
+}
+
+func (s *Store) mayRetry(e *entry) bool {
+	return (e.stage == parked || e.stage == folded) && time.Now().Before(e.RetryUntil) && !s.retryUntil(&e.header).IsZero()
+}
+
+// startRetries begins the trials of an upstream if they are due, and returns a channel that fires at the next ones.
+func (s *Store) startRetries(upstream string, r *retries) (<-chan time.Time, error) {
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	if wait := time.Until(r.last.Add(retryEvery)); wait > 0 {
+		return time.After(wait), nil
+	}
+	byQueue := map[queue][]*entry{}
+	for _, e := range s.index.letters {
+		switch {
+		case e.Upstream != upstream:
+		case s.mayRetry(e):
+			byQueue[e.queue()] = append(byQueue[e.queue()], e)
+		case e.retry != notRetried:
+			s.update(func() { e.retry = notRetried })
+		}
+	}
+	if len(byQueue) == 0 {
+		r.last = time.Time{}
+		return nil, nil
+	}
+	justRefused := r.last.IsZero()
+	r.last = time.Now()
+	if justRefused {
+		return time.After(retryEvery), nil
+	}
+	r.turns++
+	for _, letters := range byQueue {
+		if err := s.startTrialLocked(letters, r.turns); err != nil {
+			return nil, err
+		}
+	}
+	return time.After(retryEvery), nil
+}
+
+func (s *Store) startTrialLocked(letters []*entry, turn int) error {
+	single := slices.DeleteFunc(slices.Clone(letters), func(e *entry) bool { return e.stage == folded })
+	if len(single) == 0 {
+		return s.moveLocked(waiting, letters[0])
+	}
+	s.update(func() {
+		single[0].retry = onTrial
+		if len(single) > 1 {
+			single[1+turn%(len(single)-1)].retry = onTrial
+		}
+	})
+	return nil
+}
+
+// noteDeliveredLocked reports the letters of a flight that have arrived after later messages without an operator's order.
+// If one was on trial, the others of its queue follow.
+func (s *Store) noteDeliveredLocked(letters []*entry) error {
+	var late []Loss
+	for _, e := range letters {
+		wasBundled := e.Refusals == 0 && e.Line == "" && e.Due.IsZero()
+		switch {
+		case e.retry == notRetried && !wasBundled:
+		case len(late) > 0 && late[len(late)-1].To == e.Offset:
+			late[len(late)-1].To++
+		default:
+			late = append(late, Loss{Upstream: e.Upstream, Topic: e.Topic, Queue: e.Queue, From: e.Offset, To: e.Offset + 1})
+		}
+	}
+	for i := 0; i < len(late) && s.o.Late != nil; i++ {
+		s.o.Late(late[i])
+	}
+	if !slices.ContainsFunc(letters, func(e *entry) bool { return e.retry == onTrial }) {
+		return nil
+	}
+	var bundles []*entry
+	for _, e := range s.index.letters {
+		switch {
+		case e.queue() != letters[0].queue() || !s.mayRetry(e):
+		case e.stage == folded:
+			bundles = append(bundles, e)
+		default:
+			s.update(func() { e.retry = following })
+		}
+	}
+	return s.moveLocked(waiting, bundles...)
+}
