@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -23,6 +24,8 @@ const (
 	backlogRequests = int(72 * time.Hour / shipInterval)
 	// minRate is in relayed requests per second of round trips, so that the machine's speed does not count.
 	minRate = 200
+	// spareRoundTrips are for the first small batches, the connections, the cuts and their lookups.
+	spareRoundTrips = 60
 )
 
 // drainCuts has each kind of cut, and loses two responses in succession.
@@ -33,6 +36,8 @@ func TestBacklogOfRemoteWrite(t *testing.T) {
 	b := spoolBacklog(t, "to-prometheus.yaml", "https://prometheus.example.com:9090", func(edgeURL string, n int, at time.Time) (*http.Request, error) {
 		return remoteWrite(edgeURL+"/v1/topics/metrics/relay", sample{"reading", "plant7", n, at})
 	})
+	// A joined request keeps within the server's time window. So many round trips would take minutes over the usual link.
+	b.maxRoundTrips, b.roundTrip, b.largeBody = int64(72*time.Hour/httpapi.MaxSpan)+spareRoundTrips, roundTrip/10, 400
 	b.drainInto(t, "Prometheus", func(t *testing.T) database {
 		r, address := newRecipe(t), harness.FreeAddr(t)
 		r.startPrometheus(address, r.write("central.yml", r.block("central-prometheus.yml")), r.inline("--web.enable"))
@@ -62,6 +67,10 @@ func TestBacklogOfLineProtocol(t *testing.T) {
 type backlog struct {
 	file, exampleURL string // the recipe, and its upstream
 	data             string
+
+	roundTrip     time.Duration // of the link
+	largeBody     int64         // see slowLink
+	maxRoundTrips int64
 }
 
 // A shipper returns the request that takes one reading to a sidecar.
@@ -85,7 +94,10 @@ func spoolBacklog(t *testing.T, file, exampleURL string, ship shipper) backlog {
 	}
 	pipeline(t, r.input, requests.Bytes(), backlogRequests)
 	e.Stop()
-	return backlog{file, exampleURL, e.data}
+	return backlog{
+		file: file, exampleURL: exampleURL, data: e.data, roundTrip: roundTrip, largeBody: largeBody,
+		maxRoundTrips: int64(time.Duration(backlogRequests) * time.Second / minRate / roundTrip),
+	}
 }
 
 // pipeline sends requests in order without waiting for each response, which is slow on a busy machine. All must succeed.
@@ -118,17 +130,16 @@ func (b backlog) drainInto(t *testing.T, name string, start func(*testing.T) dat
 }
 
 func (b backlog) drain(t *testing.T, db database) {
-	link, data := &slowLink{server: db.address, cuts: drainCuts}, t.TempDir()
+	link, data := &slowLink{server: db.address, roundTrip: b.roundTrip, largeBody: b.largeBody, cuts: drainCuts}, t.TempDir()
 	fixture.Must(t, os.CopyFS(data, os.DirFS(b.data)))
 	began := time.Now()
 	e := newRecipe(t, b.exampleURL, "http://"+link.start(t)).startEdgeIn(data, b.file)
 
-	maxRoundTrips := int64(time.Duration(backlogRequests) * time.Second / minRate / roundTrip)
 	for left := backlogRequests; left > 0; { // each step has its own time limit
 		s := e.awaitStatus(func(s status) bool { return s.Backlog+s.Unsorted < left })
 		left = s.Backlog + s.Unsorted
-		if link.roundTrips() > maxRoundTrips {
-			t.Fatalf("%d requests are left after %d round trips, want none after %d", left, link.roundTrips(), maxRoundTrips)
+		if link.roundTrips() > b.maxRoundTrips {
+			t.Fatalf("%d requests are left after %d round trips, want none after %d", left, link.roundTrips(), b.maxRoundTrips)
 		}
 	}
 	took := time.Since(began).Seconds()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 // daysAgo is the time of the oldest readings, as if the outage had begun then.
@@ -65,9 +66,12 @@ type status struct {
 	Backlog, Unsorted int
 	Refused           int
 	Downlinks         []struct{ Stored int }
-	Upstreams         []struct{ Forwarded int }
 	Gaps              struct{ Records int }
 	DeadLetters       struct{ Messages int } `json:"dead_letters"`
+	Upstreams         []struct {
+		Forwarded int
+		Sender    struct{ Ranges []upstream.Range }
+	}
 }
 
 type problem struct{ Code, Cause string }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/test/harness"
 )
 
 const (
@@ -31,12 +32,17 @@ const (
 	beforeRequest      // the server gets nothing
 	withinRequest      // the server gets half of the bytes
 	beforeResponse     // the server has handled the request
+	byClient           // the server has handled the request, and the link withholds the response until the client closes
 )
 
 // A slowLink passes on HTTP/1.1 requests and their responses unchanged. Each of them and each new connection takes a roundTrip.
 type slowLink struct {
-	server string
-	cuts   map[int64]cut // by the number of the large request, from 1
+	server    string
+	roundTrip time.Duration
+	largeBody int64         // the least bytes of a large request
+	cuts      map[int64]cut // by the number of the large request, from 1
+
+	withholding atomic.Bool // a request has reached the cut byClient
 
 	connections, requests, largeRequests atomic.Int64
 }
@@ -46,21 +52,34 @@ func (l *slowLink) roundTrips() int64 { return l.connections.Load() + l.requests
 // start serves until the test ends, and returns the link's address.
 func (l *slowLink) start(t *testing.T) string {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	address := harness.FreeAddr(t)
+	l.startAt(t, address)
+	return address
+}
+
+// startAt serves until the test ends or stop is called. stop returns when all connections are closed.
+func (l *slowLink) startAt(t *testing.T, address string) (stop func()) {
+	t.Helper()
+	listener, err := net.Listen("tcp", address)
 	fixture.Must(t, err)
-	context.AfterFunc(t.Context(), func() { _ = listener.Close() })
+	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	t.Cleanup(running.Wait)
+	stop = func() {
+		cancel()
+		_ = listener.Close()
+		running.Wait()
+	}
+	t.Cleanup(stop)
 	running.Go(func() {
 		for {
 			client, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			running.Go(func() { l.serve(t.Context(), client) })
+			running.Go(func() { l.serve(ctx, client) })
 		}
 	})
-	return listener.Addr().String()
+	return stop
 }
 
 func (l *slowLink) serve(ctx context.Context, client net.Conn) {
@@ -68,7 +87,7 @@ func (l *slowLink) serve(ctx context.Context, client net.Conn) {
 	defer cancel()
 	context.AfterFunc(ctx, func() { _ = client.Close() })
 	l.connections.Add(1)
-	time.Sleep(roundTrip)
+	time.Sleep(l.roundTrip)
 	server, err := net.Dial("tcp", l.server)
 	if err != nil {
 		return
@@ -87,10 +106,10 @@ func (l *slowLink) exchange(client, server net.Conn) error {
 	}
 	l.requests.Add(1)
 	at := uncut
-	if req.ContentLength >= largeBody {
+	if req.ContentLength >= l.largeBody {
 		at = l.cuts[l.largeRequests.Add(1)]
 	}
-	time.Sleep(roundTrip / 2)
+	time.Sleep(l.roundTrip / 2)
 	switch at {
 	case beforeRequest:
 		return net.ErrClosed
@@ -103,8 +122,13 @@ func (l *slowLink) exchange(client, server net.Conn) error {
 	if err != nil {
 		return err
 	}
-	time.Sleep(roundTrip / 2)
-	if at == beforeResponse {
+	time.Sleep(l.roundTrip / 2)
+	switch at {
+	case beforeResponse:
+		return net.ErrClosed
+	case byClient:
+		l.withholding.Store(true)
+		_, _ = io.Copy(io.Discard, client)
 		return net.ErrClosed
 	}
 	_, err = client.Write(response)

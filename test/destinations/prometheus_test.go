@@ -152,19 +152,26 @@ func sendSample(t *testing.T, url string, s sample) {
 
 // remoteWrite returns a request of remote write 1.0 for the server or relay at url.
 func remoteWrite(url string, s sample) (*http.Request, error) {
-	field := func(number protowire.Number, parts ...[]byte) []byte {
-		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), bytes.Join(parts, nil))
-	}
-	label := func(name, value string) []byte { return field(1, field(1, []byte(name)), field(2, []byte(value))) }
-	value := protowire.AppendFixed64(protowire.AppendTag(nil, 1, protowire.Fixed64Type), math.Float64bits(float64(s.value)))
-	timestamp := protowire.AppendVarint(protowire.AppendTag(nil, 2, protowire.VarintType), uint64(s.at.UnixMilli()))
-	series := field(1, label("__name__", s.metric), label("site", s.site), field(2, value, timestamp))
-
-	req, err := http.NewRequest(http.MethodPost, url+"/api/v1/write", bytes.NewReader(snappy.Encode(nil, series)))
+	req, err := http.NewRequest(http.MethodPost, url+"/api/v1/write", bytes.NewReader(snappy.Encode(nil, s.encode())))
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/x-protobuf")
 	req.Header.Set("Content-Encoding", "snappy")
 	return req, nil
+}
+
+// encode returns the sample as a series of a write request. It repeats the label "site" for each of moreSites.
+func (s sample) encode(moreSites ...string) []byte {
+	field := func(number protowire.Number, parts ...[]byte) []byte {
+		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), bytes.Join(parts, nil))
+	}
+	label := func(name, value string) []byte { return field(1, field(1, []byte(name)), field(2, []byte(value))) }
+	value := protowire.AppendFixed64(protowire.AppendTag(nil, 1, protowire.Fixed64Type), math.Float64bits(float64(s.value)))
+	timestamp := protowire.AppendVarint(protowire.AppendTag(nil, 2, protowire.VarintType), uint64(s.at.UnixMilli()))
+	labels := append(label("__name__", s.metric), label("site", s.site)...)
+	for _, site := range moreSites {
+		labels = append(labels, label("site", site)...)
+	}
+	return field(1, labels, field(2, value, timestamp))
 }
