@@ -289,11 +289,13 @@ func TestExperimentKeepsToRetryAfter(t *testing.T) {
 func TestQueuesThatCompeteForAQuotaKeepTheirMessages(t *testing.T) {
 	fixture.Slow(t)
 	withEachRefuser(t, func(t *testing.T, s *site, r *refuser, style refusalStyle) {
-		used := map[time.Time]int{}
+		// A period allows more than a probe of each queue, so some repeat shows that waiting helps. The first is nearly used up.
+		const perPeriod = 10
+		used := map[time.Time]int{time.Now().Truncate(40 * time.Second): perPeriod - 3}
 		r.refuse(func([]byte) bool {
 			period := time.Now().Truncate(40 * time.Second)
 			used[period]++
-			return used[period] > 3
+			return used[period] > perPeriod
 		})
 		for s.queue = range int32(8) {
 			s.put("t", "good", 5)
@@ -301,7 +303,7 @@ func TestQueuesThatCompeteForAQuotaKeepTheirMessages(t *testing.T) {
 		awaitBacklog(s, 30*time.Minute)
 		letters := s.letters.Status().Messages
 		want(t, "forwarded", int(s.lane("t").Forwarded), 40-letters)
-		if style.code == http.StatusTooManyRequests { // with any other, a probe may use up a period before the repeat
+		if style.code == http.StatusTooManyRequests { // any other refusal may be taken for a flaky server's
 			want(t, "dead letters", letters, 0)
 		}
 		want(t, "backlog", s.lane("t").Backlog, 0)

@@ -153,6 +153,7 @@ func (s State) Refused(r Refusal, f Facts) (State, Action) {
 	waitingHelps := f.Now.Sub(f.History.RecoveredAt) < quotaFor+2*r.Pause
 	switch {
 	case quota && waitingHelps:
+		s.witness, s.overtaken = mark{}, mark{} // those were only quicker
 		return s, Action{Step: Wait}
 	case s.witness.covers(r.Offset, f.Now) && !r.several():
 		return s.confirm(f)
@@ -170,7 +171,7 @@ func (s State) Refused(r Refusal, f Facts) (State, Action) {
 		a := s.pause(f)
 		a.Working = f.Replay // its failure shows no outage
 		return s, a
-	case f.Replay, f.OthersPassed && !flaky: // at a flaky server, other queues may only have been luckier
+	case f.Replay, f.OthersPassed && !quota && !flaky: // other queues may otherwise have been quicker or luckier
 		s.witness = mark{r.Offset + 1, f.Now}
 		return s.confirm(f)
 	case !f.CanProbe:
