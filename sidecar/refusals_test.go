@@ -339,6 +339,9 @@ func TestManySeriesCostFewRequestsInAnOutage(t *testing.T) {
 			if perMinute := requests.Load() / 10; perMinute > 10 {
 				t.Errorf("%d: %d requests a minute", status, perMinute)
 			}
+			if named := edge.sidecar.Status().Upstreams[0].Waiting.Messages; status == http.StatusUnauthorized && len(named) > 0 {
+				t.Errorf("after a changed password, the status blames %+v", named)
+			}
 			server.setBroken(false)
 			sure(edge.sidecar.lanes.Drain(t.Context(), "up"))
 			server.wantOnce(t, 200)

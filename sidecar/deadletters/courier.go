@@ -168,7 +168,7 @@ func (s *Store) planLocked(front *entry) (*flight, []*entry) {
 		}
 		f.Letters = append(f.Letters, e.ID)
 		// An upstream may store what is behind a message that it refuses, and this one it has refused before.
-		if e.Line != "" && e.Refusals > 0 {
+		if (e.Line != "" && e.Refusals > 0) || e.retry == onTrial {
 			break
 		}
 	}
@@ -226,10 +226,13 @@ func (s *Store) refuseAgainLocked(ctx context.Context, e *entry, r *forward.Reje
 	if err != nil {
 		return err
 	}
+	if e.retry == onTrial && r.Content != nil { // a part of it has passed
+		err = s.retryAllLocked(e.queue())
+	}
 	if e.retry != notRetried {
 		s.update(func() { e.retry = notRetried })
 		s.wake()
-		return nil
+		return err
 	}
 	s.o.Logger.Warn("the upstream refuses a replayed message; it stays a dead letter",
 		"upstream", e.Upstream, "topic", e.Topic, "letter", e.ID, "reason", redact.Quote(e.Reason))

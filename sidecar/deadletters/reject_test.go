@@ -103,6 +103,37 @@ func TestLettersAreRetriedUntilOnePasses(t *testing.T) {
 	})
 }
 
+func TestRetriesKeepTheirOrderAndFindTheCauseThatHasEnded(t *testing.T) {
+	fixture.Slow(t)
+	inRig(t, Settings{}, func(t *testing.T, r *rig) {
+		retry := forward.Letter{Retry: true}
+		r.allowRetries(retry)
+		var healed []string
+		for n := range 200 {
+			m, _ := order(fmt.Sprint("a", n))
+			reason := "still no"
+			if n >= 190 && n < 195 {
+				reason, healed = "another index is blocked", append(healed, "core:"+string(m.Body))
+			} else {
+				r.refused = append(r.refused, string(m.Body))
+			}
+			r.must(nil, r.Reject(t.Context(), "core", m, nil, &forward.RejectedError{Reason: reason, Letter: retry}))
+		}
+		r.settle()
+		if !slices.Equal(r.landed, healed) {
+			t.Fatalf("%q have arrived", r.landed)
+		}
+		for _, body := range r.refused {
+			healed = append(healed, "core:"+body)
+		}
+		r.refused = nil
+		r.settle()
+		if !slices.Equal(r.landed, healed) {
+			t.Errorf("%q have arrived", r.landed)
+		}
+	})
+}
+
 func TestRetriesEndWhenTheServerFindsFault(t *testing.T) {
 	inRig(t, Settings{}, func(_ *testing.T, r *rig) {
 		r.allowRetries(forward.Letter{})

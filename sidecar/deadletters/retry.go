@@ -6,10 +6,14 @@ import (
 )
 
 // This file tries letters again whose producers would have repeated them. They stay refused meanwhile, also on disk, so
-// a retry costs no rename, and nothing waits for it. The oldest letter of each queue is tried, and one other in turn,
-// in case the oldest is bad. When one of those passes, all the others follow.
+// a retry costs no rename, and nothing waits for it. A few letters of each queue are put on trial, one after the other.
+// When one of those passes, even in part, all the others follow in their order.
 
-const retryFor, retryEvery = 24 * time.Hour, 30 * time.Second
+const (
+	retryFor, retryEvery = 24 * time.Hour, 30 * time.Second
+	// reasonsPerTurn bounds the trials of letters whose reason differs from that of the oldest.
+	reasonsPerTurn = 8
+)
 
 // A retry says why a refused letter is being sent.
 type retry uint8
@@ -79,12 +83,32 @@ func (s *Store) startTrialLocked(letters []*entry, turn int) error {
 		return s.moveLocked(waiting, letters[0])
 	}
 	s.update(func() {
-		single[0].retry = onTrial
-		if len(single) > 1 {
-			single[1+turn%(len(single)-1)].retry = onTrial
+		for _, e := range chooseTrials(single, turn) {
+			e.retry = onTrial
 		}
 	})
 	return nil
+}
+
+// chooseTrials returns the oldest letter, and the oldest with some other reasons, since their causes may end at other times.
+// In case those letters are bad, it adds one more. Each turn has other choices.
+func chooseTrials(letters []*entry, turn int) []*entry {
+	var firsts []*entry
+	seen := map[string]bool{letters[0].Reason: true}
+	for _, e := range letters {
+		if !seen[e.Reason] {
+			seen[e.Reason], firsts = true, append(firsts, e)
+		}
+	}
+	const stride = 1_000_003 // a prime above the number of letters, which spreads the turns over all of them
+	chosen := []*entry{letters[0]}
+	for i := range min(len(firsts), reasonsPerTurn) {
+		chosen = append(chosen, firsts[(turn*reasonsPerTurn+i)%len(firsts)])
+	}
+	if others := int64(len(letters) - 1); others > 0 {
+		chosen = append(chosen, letters[1+int64(turn)*stride%others])
+	}
+	return chosen
 }
 
 // noteDeliveredLocked reports the letters of a flight that have arrived after later messages without an operator's order.
@@ -107,10 +131,15 @@ func (s *Store) noteDeliveredLocked(letters []*entry) error {
 	if !slices.ContainsFunc(letters, func(e *entry) bool { return e.retry == onTrial }) {
 		return nil
 	}
+	return s.retryAllLocked(letters[0].queue())
+}
+
+// retryAllLocked follows a trial that has passed.
+func (s *Store) retryAllLocked(q queue) error {
 	var bundles []*entry
 	for _, e := range s.index.letters {
 		switch {
-		case e.queue() != letters[0].queue() || !s.mayRetry(e):
+		case e.queue() != q || !s.mayRetry(e):
 		case e.stage == folded:
 			bundles = append(bundles, e)
 		default:

@@ -87,7 +87,7 @@ func (s *Store) tally(upstream string, count func(*UpstreamStatus)) {
 
 var (
 	deadLetters = health.Kind{Code: "dead-letters", Severity: health.Degraded, Leftover: true,
-		Fix: "'sluice dlq list' gives the reasons. Correct them and replay the messages, or drop them."}
+		Fix: "'sluice dlq list' gives the reasons. Correct them and replay the messages, or drop them. A replay writes after newer data."}
 	deadLettersFull = health.Kind{Code: "dead-letters-full", Severity: health.Degraded,
 		Fix: "Replay or drop some with 'sluice dlq', or raise the limits in dead_letters."}
 	deadLettersDamaged = health.Kind{Code: "dead-letters-damaged", Severity: health.Degraded, Leftover: true,
@@ -101,6 +101,9 @@ func (s Status) Problems() []health.Problem {
 	var found health.List
 	if s.Full {
 		found.Addf(deadLettersFull, "", "there is no room for more dead letters, so a route waits")
+		if slices.ContainsFunc(s.Upstreams, func(u UpstreamStatus) bool { return u.Retrying > 0 }) {
+			found[0].Fix = "Correct the cause that 'sluice dlq list' gives, and the letters leave by themselves. Until then, raise the limits in dead_letters."
+		}
 	}
 	for _, u := range s.Upstreams {
 		if u.Retrying > 0 && u.Held == 0 {

@@ -90,7 +90,7 @@ func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset i
 		return b
 	case b.paused && time.Since(b.since) < stallAfter:
 		return b
-	case !b.refused:
+	case !b.refused, !r.Blocked.OthersPass && health.Remedy(b.reason) != "": // the latter may be a rejected login
 		b.overdue = b.since.Add(stallAfter)
 		b.suspect = errors.Is(r.Err, forward.ErrUnanswered) || !forward.Forbidden(r.Err) && health.Remedy(b.reason) == ""
 		if b.series != "" && f.lane.lastAccepted().After(b.since) { // the same login works for other series

@@ -104,7 +104,7 @@ type Response struct {
 	NewIDsFrom, NewIDsTo int64
 }
 
-// A Slot tracks one message of a batch, whose content is not kept. The driver sets the first six fields.
+// A Slot tracks one message of a batch, whose content is not kept. The driver sets the first seven fields.
 type Slot struct {
 	Err      error  // why it is Refused or Unknown
 	Sequence uint64 // its position at the receiver, if it is stored there and that has sequences
@@ -112,6 +112,7 @@ type Slot struct {
 	Tracked  bool // Sequence belongs to the stream that is watched for losses
 	SharedID bool // its id may also be that of another source's message
 	Witness  bool // it is not stored in full, but the receiver has taken a part of it, or would take it
+	Divided  bool // it is Unknown only as a whole: the driver knows which records are stored, and leaves those out
 
 	// Not for DedupCursor. A driver whose receiver can store a message after one that has failed must obey Remembered.
 	Remembered bool // the outcome is that of an earlier attempt, so the message must not be sent

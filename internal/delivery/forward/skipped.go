@@ -38,6 +38,7 @@ func (t *Transfer) trackSkipped(r *request) {
 			if slot.Offset == t.Borrowed {
 				st.ledger.Report(st.Source, slot.Offset, slot.Offset+1, CauseUnanswered)
 			}
+		case slot.Divided && slot.FirstCopy && slot.Offset != t.Borrowed:
 		case !k.probes[slot.Offset]: // it will be sent again, though perhaps on another track
 			k.probes[slot.Offset] = true
 			st.ledger.Report(st.Source, slot.Offset, slot.Offset+1, CauseUnanswered)

@@ -44,7 +44,8 @@ var phrases = []phrase{
 	newPhrase("PEER does not speak TLS", "", `first record does not look like a TLS handshake`),
 
 	newPhrase("PEER rejects the login", checkLogin, `the signature does not fit`, `(?i:authorization violation)`, `bad user name or password.*`,
-		`SASL_AUTHENTICATION_FAILED`, `\S+ responds with 401 Unauthorized`, `the server rejects the connection: not authorized.*`),
+		`SASL_AUTHENTICATION_FAILED`, `\S+ responds with 401 Unauthorized`, `the server rejects the connection: not authorized.*`,
+		`password authentication failed for user .*`),
 	newPhrase("$1", "", `(\S+ responds with \d{3} [A-Za-z ]+)`), // the body is a detail, whatever errors it quotes
 	newPhrase("the topic does not exist there", createTopic, `TOPIC_NOT_EXIST`),
 
@@ -91,6 +92,7 @@ func findPhrase(chain []string) (*phrase, string) {
 
 // Remedy returns what to do about a failed connection to an upstream, or "" if its chain of errors has no known cause.
 func Remedy(text string) string {
+	text, _, _ = strings.Cut(text, " (attempts are ") // a link adds that while it holds back logins
 	chain := clauses(text)
 	for i := range chain {
 		if p, _ := findPhrase(chain[:i+1]); p != nil {

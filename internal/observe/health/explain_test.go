@@ -61,7 +61,11 @@ func TestTheRemedyFitsTheCause(t *testing.T) {
 		connect + "the server rejects the connection: not authorized (0x87)":      checkLogin,
 		handshake + "certificate signed by unknown authority":                     checkAuthority,
 		"hub:80 responds with 502 Bad Gateway: dial tcp db:1: connection refused": "",
-		"publish to a/b: not authorized (0x87)":                                   "",
+
+		connect + "hub:80 responds with 401 Unauthorized (attempts are 1m41s apart; a reload tries at once)":            checkLogin,
+		`cannot log in to PostgreSQL at db:5432 as «u»: «password authentication failed for user "u"» (SQLSTATE 28P01)`: checkLogin,
+
+		"publish to a/b: not authorized (0x87)": "",
 	} {
 		if got := Remedy(chain); got != want {
 			t.Errorf("%s: got %q, want %q", chain, got, want)

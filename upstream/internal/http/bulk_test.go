@@ -62,10 +62,8 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 				return []int{201, 201, 201, 201, 429, 503}[rng.IntN(6)]
 			}}
 			ms, good, bad := forwardtest.Spooled(0, 30), map[string]int64{}, []int64(nil)
-			divisible := map[int64]bool{}
 			for i := range ms {
 				documents := make([]string, max(rng.IntN(16)-10, 1))
-				divisible[int64(i)] = len(documents) > 1
 				for j := range documents {
 					documents[j] = fmt.Sprintf("%d.%d", i, j)
 					if rng.IntN(10) == 0 && i < len(ms)-1 { // a bad message waits for a later one
@@ -103,8 +101,7 @@ func TestBulkRetriesOnlyWhatHasFailed(t *testing.T) {
 				reported := slices.ContainsFunc(d.Stats().Ranges, func(r forward.Range) bool {
 					return r.Cause == forward.CauseUnanswered && r.From <= offset && offset < r.To
 				})
-				// A message that is sent ahead and stored in part is reported at once.
-				if n := x.copies[document]; n == 0 || n > 1 && !reported || reported && !lossy && !divisible[offset] {
+				if n := x.copies[document]; n == 0 || n > 1 && !reported || reported && !lossy {
 					t.Errorf("seed %d: %d copies of %s, with %+v", seed, n, document, d.Stats().Ranges)
 				}
 			}

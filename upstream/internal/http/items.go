@@ -40,7 +40,7 @@ func (r *request) judgeItems(resp *response) error {
 func (r *request) judgeRecords(resp *response, m member, items []httpapi.Item) {
 	rest := &remainder{key: m.key, offset: m.slot.Offset, certain: m.slot.FirstCopy}
 	if m.rest != nil {
-		rest.bad, rest.badReason = slices.Clip(m.rest.bad), m.rest.badReason
+		rest.bad, rest.badReason, rest.conflict = slices.Clip(m.rest.bad), m.rest.badReason, m.rest.conflict
 	}
 	var mildest httpapi.Item
 	var missing []byte
@@ -51,6 +51,7 @@ func (r *request) judgeRecords(resp *response, m member, items []httpapi.Item) {
 			stored++
 		case item.Bad:
 			rest.bad, rest.badReason = append(rest.bad, item.Record...), r.describeItem(resp, item)
+			rest.conflict = rest.conflict || item.Status == http.StatusConflict || item.Status == http.StatusNotFound
 		default:
 			if rest.missing == nil || finality(item) < finality(mildest) {
 				mildest = item
@@ -71,9 +72,9 @@ func (r *request) judgeRecords(resp *response, m member, items []httpapi.Item) {
 	case untouched:
 		m.slot.Status, m.slot.Err = forward.Refused, r.itemError(resp, mildest, forward.Letter{})
 	default:
-		m.slot.Status = forward.Unknown
+		m.slot.Status, m.slot.Divided = forward.Unknown, true
 		m.slot.Err = r.itemError(resp, mildest, forward.Letter{Content: &forward.Content{Body: missing}, Bad: r.leftoverOf(rest)})
-		r.memory().setRemainder(m, rest)
+		r.setRemainder(m, rest)
 	}
 	m.slot.Witness = stored > 0 && !m.slot.Stored()
 }

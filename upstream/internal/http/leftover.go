@@ -2,6 +2,7 @@ package http
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
@@ -11,7 +12,11 @@ import (
 // Its leftover becomes one dead letter, in the place of its first message. The cursor therefore cannot pass the others
 // before that is kept.
 
-const replayWarning = "; a replay also repeats the part that is stored"
+const (
+	replayWarning = "; a replay also repeats the part that is stored"
+	// conflictWarning comes first, because a long reason is cut off.
+	conflictWarning = "has a conflict or a missing document, so a replay may undo later writes: "
+)
 
 // takesWord reports whether a response that does not name the bad records settles the request. Otherwise that is halved.
 func (r *request) takesWord(resp *response) bool {
@@ -57,20 +62,28 @@ func (r *request) leftoverOf(rest *remainder) *forward.RejectedError {
 		return nil
 	}
 	letter := forward.Letter{Content: &forward.Content{Body: rest.bad}, Final: true, Discardable: r.target != ""}
+	if rest.conflict {
+		return &forward.RejectedError{Reason: conflictWarning + rest.badReason, Letter: letter}
+	}
 	return &forward.RejectedError{Reason: rest.badReason, Letter: letter}
 }
 
-// mergeLeftovers gathers the bad records of joined requests in the letter of the first that has any.
+// mergeLeftovers gathers the bad records of joined requests in the letter of the first that has any. Those that are not
+// safe to replay have a letter of their own.
 func (r *request) mergeLeftovers() {
-	var first *forward.RejectedError
+	firsts := map[bool]*forward.RejectedError{}
 	for _, m := range r.members {
-		switch rejection := forward.Rejection(m.slot.Err); {
-		case rejection == nil || !rejection.Final:
-		case first == nil:
-			first = rejection
-		default:
-			first.Content.Body = append(first.Content.Body, rejection.Content.Body...)
-			m.slot.Status, m.slot.Err = forward.Stored, nil
+		rejection := forward.Rejection(m.slot.Err)
+		if rejection == nil || !rejection.Final {
+			continue
 		}
+		conflict := strings.HasPrefix(rejection.Reason, conflictWarning)
+		first := firsts[conflict]
+		if first == nil {
+			firsts[conflict] = rejection
+			continue
+		}
+		first.Content.Body = append(first.Content.Body, rejection.Content.Body...)
+		m.slot.Status, m.slot.Err = forward.Stored, nil
 	}
 }

@@ -22,14 +22,21 @@ type remainder struct {
 
 	bad       []byte // the records that are not
 	badReason string
+	conflict  bool // one of those has lost against another write
 }
 
-// setRemainder replaces a message's remainder, or removes it if rest is nil. Beyond maxRemainders, it drops the one that is needed last.
-func (m *memory) setRemainder(of member, rest *remainder) {
+// setRemainder replaces a message's remainder, or removes it if rest is nil. Beyond maxRemainders, it drops the one that is
+// needed last, and reports that its message will be repeated.
+func (p *publisher) setRemainder(of member, rest *remainder) {
+	m := p.memory()
 	list := slices.DeleteFunc(m.remainders, func(old *remainder) bool { return old.key == of.key })
 	if rest != nil {
 		list = append(list, rest)
 		slices.SortFunc(list, func(a, b *remainder) int { return cmp.Compare(a.offset, b.offset) })
+	}
+	if len(list) > maxRemainders {
+		last := list[maxRemainders].offset
+		p.d.Ledger().Report(p.t.Source, last, last+1, forward.CauseUnanswered)
 	}
 	m.remainders = list[:min(len(list), maxRemainders)]
 }

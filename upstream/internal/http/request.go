@@ -60,14 +60,14 @@ func (r *request) markMember(m member, status forward.Status) {
 	case status == forward.Unknown:
 		m.rest.certain = false
 	default:
-		status = forward.Unknown // a part of the message is stored
+		status, m.slot.Divided = forward.Unknown, true // a part of the message is stored
 	}
 	m.slot.Status, m.slot.Err = status, nil
 }
 
 // finishMember settles a message of which no record is missing any more. rest may have bad ones.
 func (r *request) finishMember(m member, rest *remainder) {
-	r.memory().setRemainder(m, nil)
+	r.setRemainder(m, nil)
 	m.slot.Status, m.slot.Err = forward.Stored, nil
 	if leftover := r.leftoverOf(rest); leftover != nil {
 		m.slot.Status, m.slot.Err, m.slot.Witness = forward.Unknown, leftover, true
