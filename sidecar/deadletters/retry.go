@@ -78,6 +78,9 @@ func (s *Store) startRetries(upstream string, r *retries) (<-chan time.Time, err
 }
 
 func (s *Store) startTrialLocked(letters []*entry, turn int) error {
+	if slices.ContainsFunc(letters, func(e *entry) bool { return e.retry != notRetried }) { // the last turn has not ended
+		return nil
+	}
 	single := slices.DeleteFunc(slices.Clone(letters), func(e *entry) bool { return e.stage == folded })
 	if len(single) == 0 {
 		return s.moveLocked(waiting, letters[0])

@@ -68,7 +68,7 @@ func (t *Transfer) noteDelivered(from, last int64) {
 		t.evidence().record(s.refused.Code, func(h *refusal.History) { h.RecoveredAt = time.Now() })
 		s.to = 0
 	}
-	s.rule, s.next, s.alone = rule, refusal.Action{}, false
+	s.rule, s.next, s.alone, s.rejectedTo = rule, refusal.Action{}, false, 0
 	if t.State.Acked >= max(s.to, s.closedTo, rule.Horizon()) {
 		t.State.search = nil
 	}
