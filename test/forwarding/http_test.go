@@ -84,7 +84,7 @@ func (w *webhook) ServeHTTP(resp http.ResponseWriter, r *http.Request) {
 	case slices.ContainsFunc(bodies, func(body []byte) bool { return len(body) > maxBody }):
 		resp.WriteHeader(http.StatusRequestEntityTooLarge)
 	case w.failure != 0 && w.failure != http.StatusGatewayTimeout: // behind a gateway that has given up, the server goes on
-		w.noteTransient(w.failure)
+		w.noteTransient(w.failure, bodies...)
 		resp.WriteHeader(w.failure)
 	default:
 		code := http.StatusOK

@@ -53,6 +53,7 @@ type history struct {
 	unresolved []upstream.Range        // in the last status
 	gaps       []streams.Gap           // that arrived upstream
 	letters    []deadletters.Letter
+	handled    []deadletters.Letter // that the operator has dropped or replayed
 	// What a reported range can excuse in this run.
 	mayDuplicate, mayReorder bool
 	unordered                bool     // the streams promise no order
@@ -106,7 +107,8 @@ func (h *history) check() verdict {
 		for _, previous := range earlier[k] {
 			if first := arrivals[s][0]; first.before(arrivals[previous][0]) {
 				// A message that was dropped while in flight may arrive at any time; its gap record reports it.
-				reported := h.mayReorder && (h.reported(s) || h.reported(previous)) || h.dropped(previous)
+				// The operator knows of a dead letter that it has replayed.
+				reported := h.mayReorder && (h.reported(s) || h.reported(previous)) || h.dropped(previous) || previous.among(h.handled)
 				if v.reordered++; !reported {
 					v.addf("reordered", "%v in %v overtook %v in %v", s, first, previous, arrivals[previous][0])
 					break
@@ -121,12 +123,11 @@ func (h *history) check() verdict {
 		}
 	}
 	for _, s := range h.sent {
-		wasLetter := s.unlucky && len(arrivals[s]) == 0 && h.inGap(s, streams.DeadLetter) // a gap may span other messages too
-		if !s.acknowledged || !s.valid() || !h.parked(s) && !wasLetter {
+		if !s.acknowledged || !s.valid() || !h.parked(s) && !s.among(h.handled) {
 			continue
 		}
 		if v.needless++; !s.unlucky || v.needless > maxNeedless {
-			v.addf("valid message became a dead letter", "%v, refused: %t", s, s.unlucky)
+			v.addf("valid message became a dead letter", "%v, refused: %t%s", s, s.unlucky, h.reasonOf(s))
 		}
 	}
 	return v
@@ -175,8 +176,20 @@ func (h *history) reported(s *sent) bool {
 	return false
 }
 
-func (h *history) parked(s *sent) bool {
-	return slices.ContainsFunc(h.letters, func(l deadletters.Letter) bool { return s.within(l.Topic, int(l.Queue), l.Offset, l.Offset+1) })
+func (h *history) parked(s *sent) bool { return s.among(h.letters) }
+
+// reasonOf returns the reason of a message's dead letter after a colon, or "".
+func (h *history) reasonOf(s *sent) string {
+	for _, l := range slices.Concat(h.letters, h.handled) {
+		if s.among([]deadletters.Letter{l}) {
+			return ": " + l.Reason
+		}
+	}
+	return ""
+}
+
+func (s *sent) among(letters []deadletters.Letter) bool {
+	return slices.ContainsFunc(letters, func(l deadletters.Letter) bool { return s.within(l.Topic, int(l.Queue), l.Offset, l.Offset+1) })
 }
 
 // dropped reports whether a gap record covers s, for a cause that the configuration or the operator gave.

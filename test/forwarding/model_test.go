@@ -58,10 +58,13 @@ var regressionSeeds = map[string][]int{
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
 	"http-input":       {11, 1007, 88507, 88572},
+	"refusing-mqtt5":   {167},
 	"refusing-mqtt311": {85035, 91060, 99017},
 	"refusing-webhook": {84007, 88044},
 
-	"refusing-webhook-lines": {97035, 98033},
+	"refusing-webhook-lines": {17, 97035, 98033},
+	"refusing-unordered":     {30},
+	"refusing-relayed":       {4},
 }
 
 func seedsOf(k kind) (list []int) {

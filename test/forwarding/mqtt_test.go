@@ -83,7 +83,7 @@ func (c *mqttCluster) degrade(rng *rand.Rand) func() {
 		config.Judge = func(m mqtttest.Message) mqtttest.Verdict {
 			v := c.verdict(m)
 			if own.IntN(oneIn) == 0 && !closedAt[string(m.Payload)] {
-				c.noteTransient(int(refusal.Code))
+				c.noteTransient(int(refusal.Code), m.Payload)
 				v, closedAt[string(m.Payload)] = refusal, c.version == "3.1.1"
 			}
 			return v

@@ -83,7 +83,7 @@ type refuser struct {
 
 	throttled   map[string]time.Time // by body, when a bad message last got the response of a quota
 	ambiguousAt time.Time
-	unlucky     map[string]bool // the bodies of requests that were refused at random, or in an outage
+	unlucky     map[string]bool // the bodies of requests whose refusal they did not cause
 }
 
 // hasRefused reports whether a message has met a refusal that it did not cause.
@@ -105,9 +105,6 @@ func (r *refuser) refuseAny(with refusal, oneIn int, rng *rand.Rand) (repair fun
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ofAny, r.oneIn = &with, oneIn
-	if r.unlucky == nil {
-		r.unlucky = map[string]bool{}
-	}
 	r.rng = rand.New(rand.NewPCG(rng.Uint64(), 0))
 	return func() {
 		r.mu.Lock()
@@ -142,13 +139,19 @@ func (r *refuser) ambiguousWithin(d time.Duration) bool {
 }
 
 // noteTransient records a refusal that the message has not caused.
-func (r *refuser) noteTransient(code int) {
+func (r *refuser) noteTransient(code int, bodies ...[]byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.noteTransientLocked(code)
+	r.noteTransientLocked(code, bodies)
 }
 
-func (r *refuser) noteTransientLocked(code int) {
+func (r *refuser) noteTransientLocked(code int, bodies [][]byte) {
+	if r.unlucky == nil {
+		r.unlucky = map[string]bool{}
+	}
+	for _, body := range bodies {
+		r.unlucky[string(body)] = true
+	}
 	permanent := 0 // a close, at an oversized message
 	if r.ofBad != nil {
 		permanent = r.ofBad.code
@@ -164,10 +167,7 @@ func (r *refuser) judge(bodies ...[]byte) *refusal {
 	defer r.mu.Unlock()
 	r.requests++
 	if r.ofAny != nil && r.rng.IntN(r.oneIn) == 0 {
-		r.noteTransientLocked(r.ofAny.code)
-		for _, body := range bodies {
-			r.unlucky[string(body)] = true
-		}
+		r.noteTransientLocked(r.ofAny.code, bodies)
 		return r.ofAny
 	}
 	bad := slices.IndexFunc(bodies, func(body []byte) bool { return isBad(len(body)) })

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/reload"
+	"github.com/sluicemq/sluice/sidecar/deadletters"
 )
 
 const (
@@ -264,5 +265,7 @@ func (m *model) replay(rng *rand.Rand) {
 
 // handleDeadLetters drops the dead letters, or replays them to be rejected again.
 func (m *model) handleDeadLetters(rng *rand.Rand) {
-	must(m.t, m.sidecar.control("POST /v1/dlq/"+pick(rng, "drop", "replay"), object{}, nil))
+	var handled []deadletters.Letter
+	must(m.t, m.sidecar.control("POST /v1/dlq/"+pick(rng, "drop", "replay"), object{}, &handled))
+	m.history.handled = append(m.history.handled, handled...)
 }
