@@ -51,6 +51,7 @@ var regressionSeeds = map[string][]int{
 	"kafka":            {86, 94, 102, 137, 1035, 88574},
 	"kafka-switching":  {29, 88557, 88678, 88690, 90052, 90115, 91112, 92060},
 	"kafka-idempotent": {91048, 94140},
+	"postgres":         {200071, 200147, 200198},
 	"apache":           {4023, 86017, 87090, 87112},
 	"jetstream":        {88651},
 	"jetstream-atomic": {4005, 4011, 20180, 88584},
@@ -236,7 +237,7 @@ func (m *model) collect() {
 	m.logged.addTo(h)
 	must(m.t, m.sidecar.control("POST /v1/dlq/list", object{}, &h.letters))
 	for _, c := range m.clusters {
-		if server, ok := c.(refusingCluster); ok {
+		if server, ok := c.(interface{ hasRefused(body string) bool }); ok {
 			for _, s := range h.sent {
 				s.unlucky = s.unlucky || server.hasRefused(s.body())
 			}

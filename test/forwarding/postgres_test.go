@@ -16,10 +16,17 @@ import (
 type postgresCluster struct {
 	*pgtest.Server
 	name string
+
+	faults refuser // only records the rows that have met one
 }
 
+// awaitsRestoreFor is how long the driver leaves a missing table to a restore.
+const awaitsRestoreFor = 30 * time.Second
+
+func (c *postgresCluster) hasRefused(body string) bool { return c.faults.hasRefused(body) }
+
 func startPostgres(t *testing.T, network *memnet.Network, name, _ string) cluster {
-	c := &postgresCluster{pgtest.Start(t, network), name}
+	c := &postgresCluster{Server: pgtest.Start(t, network), name: name}
 	c.SetHook(limitBodies)
 	return c
 }
@@ -60,8 +67,14 @@ func (c *postgresCluster) backUp(*rand.Rand) func() { return c.BackUp() }
 func (c *postgresCluster) degrade(rng *rand.Rand) func() {
 	statement, code := pick(rng, "INSERT", "WITH", "COMMIT"), pick(rng, "53100", "25006", "42501", "42703", "40P01", "08P01")
 	own := rand.New(rand.NewPCG(rng.Uint64(), 0))
+	var inserted []pgtest.Row // since the last failure
 	c.SetHook(func(sql string, rows []pgtest.Row) string {
+		inserted = append(inserted, rows...)
 		if strings.HasPrefix(sql, statement) && own.IntN(2) == 0 {
+			for _, row := range inserted {
+				c.faults.noteTransient(-1, row.Body)
+			}
+			inserted = nil
 			return code
 		}
 		return limitBodies(sql, rows)

@@ -69,7 +69,6 @@ type refusingCluster interface {
 	requestsDuring(d time.Duration) int
 	throttledWithin(d time.Duration, body string) bool
 	ambiguousWithin(d time.Duration) bool
-	hasRefused(body string) bool
 }
 
 // A refuser decides which requests a server refuses. The zero value accepts all.

@@ -134,6 +134,9 @@ func (m *model) restoreUpstream(rng *rand.Rand) {
 	default:
 		restore()
 	}
+	if db, ok := m.config.cluster.(*postgresCluster); ok && len(db.Rows()) == 0 { // the backup may lack the tables
+		m.sleep(detectLossWithin + awaitsRestoreFor)
+	}
 	m.drain()
 	m.sleep(detectLossWithin)
 	m.drain()

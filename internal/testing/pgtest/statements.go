@@ -62,7 +62,7 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 		s.hasTable = true
 	case is("CREATE") && s.cursors == nil:
 		s.cursors = map[cursorKey]cursor{}
-	case is("CREATE"):
+	case is("CREATE"), is("SET CONSTRAINTS"):
 	case is("SELECT max(ticket)") && s.cursors != nil:
 		return s.identity(), nil
 	case strings.HasSuffix(sql, "DO NOTHING") && s.cursors != nil:
