@@ -58,7 +58,7 @@ var regressionSeeds = map[string][]int{
 	"mqtt311":          {1008, 7071, 58111},
 	"webhook":          {20085},
 	"webhook-lines":    {20102},
-	"http-input":       {11, 1007, 88507, 88572},
+	"http-input":       {11, 1007, 88507, 88572, 200016, 200075},
 	"refusing-mqtt5":   {167},
 	"refusing-mqtt311": {85035, 91060, 99017},
 	"refusing-webhook": {84007, 88044},

@@ -113,7 +113,7 @@ func (s State) Probed(offset int64, outcome Outcome, f Facts) (State, Action) {
 // has overtaken the first one is its witness.
 func (s State) endRound(f Facts) (State, Action) {
 	quotaOfMany := s.first.Pause > 0 && s.furthest > s.first.Offset
-	lastResort := s.exhausted && s.furthest < s.overtaken.to && !quotaOfMany && !f.History.flaky(f.Now)
+	lastResort := s.exhausted && s.furthest < s.overtaken.to && !quotaOfMany && !f.History.flaky(s.overtaken.at)
 	if !lastResort || !s.overtaken.covers(s.first.Offset, f.Now) {
 		return s, s.pause(f)
 	}

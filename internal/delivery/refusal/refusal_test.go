@@ -263,6 +263,7 @@ func TestWitnessesOtherThanProbes(t *testing.T) {
 		"its own request":                    {state: overtaken, r: lone, facts: Facts{CanProbe: true}, want: SetAside},
 		"its own request, long ago":          {state: State{}.Overtaken(3, start.Add(-memory)), r: lone, want: Repeat},
 		"its own request, at a flaky server": {state: overtaken, r: lone, facts: Facts{History: History{RecoveredAt: start}}, want: Repeat},
+		"its own request, in a flaky time":   {state: overtaken, r: lone, facts: Facts{History: History{RecoveredAt: start.Add(-memory / 2)}}, want: Repeat},
 		"its own request, at another code":   {state: otherCode, r: lone, want: Repeat},
 		"several messages are halved":        {r: Refusal{To: 9, Code: 429, Pause: time.Second}, facts: Facts{OthersPassed: true}, want: Halve},
 	} {

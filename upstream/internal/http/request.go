@@ -187,6 +187,8 @@ func (r *request) refusal(resp *response) error {
 	switch {
 	case r.hasGapRecords() && !r.d.url.Input && resp.wantsOnlyData():
 		return forward.ErrUnwanted
+	case r.d.url.Input && !r.d.url.PerMessage && resp.fromInput() && resp.status == http.StatusForbidden: // it denies only topics and users
+		return fmt.Errorf("%w; the queue waits; check %s", resp, accessSettings)
 	case r.target != "" && resp.status == http.StatusUnauthorized && !resp.fromInput() && r.t.Proven(): // it may lack its tenant
 		r.memory().unauthorized = !r.t.Probe
 		e := suspect(resp, relaySettings)
