@@ -60,7 +60,7 @@ func (f *forwarder) holdsUpOtherTrack(t *transmission) bool {
 
 func hasCandidate(ms []message.Message, ahead *forward.Lookahead) bool {
 	for i := range ms {
-		if !ahead.Known[ms[i].QueueOffset] {
+		if !ahead.Tried[ms[i].QueueOffset] {
 			return true
 		}
 	}
@@ -74,7 +74,7 @@ func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
 		rest.from = max(b.out[0].QueueOffset+1, f.live.Offset())
 	}
 	fits := func(offset int64, properties []byte) bool {
-		return offset >= rest.from && !ahead.Known[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wants(properties)
+		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wants(properties)
 	}
 	if t.policy.Poison == streams.BlockKey { // only the first message of a key may go, and those on the way hide their keys
 		keys, last := make(keyMap, keyMapBytes), int64(0)

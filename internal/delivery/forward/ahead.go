@@ -116,7 +116,7 @@ func (t *Transfer) outcomeOfProbe(err error) (outcome refusal.Outcome, known boo
 		return refusal.Windowed, true
 	case t.ahead == 0:
 		return refusal.None, errors.Is(err, errProbed)
-	case errors.Is(err, errProbed), t.slots[t.ahead].Witness:
+	case errors.Is(err, errProbed), t.slots[t.ahead].Partial:
 		return refusal.Passed, true
 	case suspect != nil && suspect.PauseStated:
 		return refusal.Paused, true

@@ -151,7 +151,7 @@ type Result struct {
 // A Lookahead selects a message whose outcome is not known: the first from an offset on, or else the last.
 type Lookahead struct {
 	From  int64
-	Known map[int64]bool // by offset
+	Tried map[int64]bool // by offset, those whose outcome is known
 }
 
 // Probed is the outcome of a probe.

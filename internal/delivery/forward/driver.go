@@ -63,7 +63,7 @@ type Caps struct {
 	Unlocked bool
 	// Probes means that a message may be sent ahead of earlier ones. The driver must obey Slot.Remembered.
 	Probes bool
-	// DryRuns means that the driver tries the message of a Transfer.Probe without storing it, and sets Slot.Witness if it passes.
+	// DryRuns means that the driver tries the message of a Transfer.Probe without storing it, and sets Slot.Partial if it passes.
 	DryRuns bool
 	// Windowed, if not nil, reports whether the receiver would refuse earlier messages once it has stored this one.
 	Windowed func(*message.Message) bool
@@ -111,7 +111,7 @@ type Slot struct {
 	Status   Status
 	Tracked  bool // Sequence belongs to the stream that is watched for losses
 	SharedID bool // its id may also be that of another source's message
-	Witness  bool // it is not stored in full, but the receiver has taken a part of it, or would take it
+	Partial  bool // it is not stored, but the receiver has taken a part of it, or has passed it in a dry run
 	Divided  bool // it is Unknown only as a whole: the driver knows which records are stored, and leaves those out
 
 	// Not for DedupCursor. A driver whose receiver can store a message after one that has failed must obey Remembered.

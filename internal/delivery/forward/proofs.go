@@ -147,13 +147,13 @@ func (t *Transfer) recordStored(r *request, accepted int) {
 	found := false
 	for i := range r.slots {
 		slot := &r.slots[i]
-		if slot.Remembered || (!slot.Stored() && !slot.Witness) {
+		if slot.Remembered || (!slot.Stored() && !slot.Partial) {
 			continue
 		}
 		found = true
 		if i >= accepted && r.caps.Probes {
 			s := t.State.searching()
-			s.rule, s.itemized = s.rule.Overtaken(slot.Offset+1, time.Now()), s.itemized || !t.Probe || slot.Witness
+			s.rule, s.itemized = s.rule.Overtaken(slot.Offset+1, time.Now()), s.itemized || !t.Probe || slot.Partial
 		}
 	}
 	if found {

@@ -149,7 +149,7 @@ func (t *Transfer) follow() error {
 		t.result.Probe = true
 		return errNextAttempt(e)
 	case refusal.Probe:
-		t.result.Probe, t.result.Lookahead = true, &Lookahead{From: a.Target.From, Known: t.State.knownOffsets()}
+		t.result.Probe, t.result.Lookahead = true, &Lookahead{From: a.Target.From, Tried: t.State.knownOffsets()}
 	}
 	s.alone = true
 	since, _ := s.rule.Since(t.firstOffset())

@@ -76,7 +76,7 @@ func (r *request) judgeRecords(resp *response, m member, items []httpapi.Item) {
 		m.slot.Err = r.itemError(resp, mildest, forward.Letter{Content: &forward.Content{Body: missing}, Bad: r.leftoverOf(rest)})
 		r.setRemainder(m, rest)
 	}
-	m.slot.Witness = stored > 0 && !m.slot.Stored()
+	m.slot.Partial = stored > 0 && !m.slot.Stored()
 }
 
 // keepWhole lets the dead letter of a message that is bad as a whole be that message, as its producer has sent it.

@@ -48,7 +48,7 @@ func (r *request) keepRequest(resp *response) {
 	}
 	r.mark(forward.Stored)
 	for _, m := range rejected {
-		m.slot.Status, m.slot.Err, m.slot.Witness = forward.Unknown, rejection, true
+		m.slot.Status, m.slot.Err, m.slot.Partial = forward.Unknown, rejection, true
 	}
 }
 

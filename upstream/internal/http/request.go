@@ -70,7 +70,7 @@ func (r *request) finishMember(m member, rest *remainder) {
 	r.setRemainder(m, nil)
 	m.slot.Status, m.slot.Err = forward.Stored, nil
 	if leftover := r.leftoverOf(rest); leftover != nil {
-		m.slot.Status, m.slot.Err, m.slot.Witness = forward.Unknown, leftover, true
+		m.slot.Status, m.slot.Err, m.slot.Partial = forward.Unknown, leftover, true
 	}
 }
 

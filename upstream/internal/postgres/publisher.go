@@ -122,7 +122,7 @@ func (r *request) dryRun() error {
 	if response, aborted := errors.AsType[*serverError](err); aborted {
 		return r.d.refusal(response)
 	}
-	r.slots[0].Witness = err == nil
+	r.slots[0].Partial = err == nil
 	return err
 }
 
