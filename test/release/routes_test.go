@@ -94,6 +94,8 @@ func testDeletedBacklog(t *testing.T, released *version, how shutdown, dismissed
 	hub := newCore(t, "")
 	c := newForwardingCore(t, hub)
 	c.editConfig("segment: 256KiB", "segment: 256KiB, max_bytes: 1MiB")
+	// A retry that reads its queue in the middle of a deletion records the gap as damage.
+	c.editConfig("{min: 50ms, max: 1s}", "{min: 1m, max: 1m}")
 	c.start(released)
 	broker := connect(t, c.broker, admin)
 	broker.createTopics(1, "readings")
@@ -104,6 +106,7 @@ func testDeletedBacklog(t *testing.T, released *version, how shutdown, dismissed
 
 	// Without the limit, the broker deletes no more.
 	c.editConfig(", max_bytes: 1MiB", "")
+	c.editConfig("{min: 1m, max: 1m}", "{min: 50ms, max: 1s}")
 	c.start(released)
 	deleted := connect(t, c.broker, admin).minOffset("readings")
 	await(t, "gap records for the deleted messages", func() bool {
