@@ -51,6 +51,13 @@ func (r *rig) allowRetries(letter forward.Letter) *[]Loss {
 	return late
 }
 
+// settleTrials lets the store run for two turns of trials, and stops it between turns.
+func (r *rig) settleTrials() {
+	ctx, cancel := context.WithTimeout(r.t.Context(), 2*retryEvery+retryEvery/2)
+	defer cancel()
+	r.must(nil, r.Run(ctx))
+}
+
 func TestLeftoversKeepToTheirShare(t *testing.T) {
 	inRig(t, Settings{MaxMessages: 4}, func(t *testing.T, r *rig) {
 		discardable := forward.Letter{Final: true, Discardable: true}
@@ -80,12 +87,12 @@ func TestLettersAreRetriedUntilOnePasses(t *testing.T) {
 			r.must(nil, r.reject(name, retry))
 		}
 		r.must(nil, r.reject("a4", forward.Letter{}))
-		r.settle()
+		r.settleTrials()
 		r.want("0:refused 1:refused 2:refused 3:refused 4:refused", "")
 
 		r.restart()
 		r.refused = []string{"a0"} // the oldest is bad
-		r.settle()
+		r.settleTrials()
 		slices.Sort(r.landed)
 		r.want("0:refused 4:refused", "a1 a2 a3")
 		var reported int64
@@ -98,7 +105,7 @@ func TestLettersAreRetriedUntilOnePasses(t *testing.T) {
 
 		time.Sleep(retryFor)
 		r.refused = nil
-		r.settle()
+		r.settleTrials()
 		r.want("0:refused 4:refused", "a1 a2 a3")
 	})
 }
@@ -119,7 +126,7 @@ func TestRetriesKeepTheirOrderAndFindTheCauseThatHasEnded(t *testing.T) {
 			}
 			r.must(nil, r.Reject(t.Context(), "core", m, nil, &forward.RejectedError{Reason: reason, Letter: retry}))
 		}
-		r.settle()
+		r.settleTrials()
 		if !slices.Equal(r.landed, healed) {
 			t.Fatalf("%q have arrived", r.landed)
 		}
@@ -127,7 +134,7 @@ func TestRetriesKeepTheirOrderAndFindTheCauseThatHasEnded(t *testing.T) {
 			healed = append(healed, "core:"+body)
 		}
 		r.refused = nil
-		r.settle()
+		r.settleTrials()
 		if !slices.Equal(r.landed, healed) {
 			t.Errorf("%q have arrived", r.landed)
 		}
@@ -139,10 +146,10 @@ func TestRetriesEndWhenTheServerFindsFault(t *testing.T) {
 		r.allowRetries(forward.Letter{})
 		r.refused = []string{"a0"}
 		r.must(nil, r.reject("a0", forward.Letter{Retry: true}))
-		r.settle()
+		r.settleTrials()
 		r.restart()
 		r.refused = nil
-		r.settle()
+		r.settleTrials()
 		r.want("0:refused", "")
 	})
 }
@@ -154,7 +161,7 @@ func TestBundledLettersAreStillRetried(t *testing.T) {
 		for ; r.cursor < 250; r.cursor++ {
 			r.must(nil, r.reject(fmt.Sprint("a", r.cursor), forward.Letter{Retry: r.cursor%10 > 0}))
 		}
-		r.settle()
+		r.settleTrials()
 		if len(r.landed) != 225 || r.Status().Messages != 25 {
 			t.Errorf("%d have arrived, and %d are left", len(r.landed), r.Status().Messages)
 		}
@@ -180,7 +187,7 @@ func TestPowerCutLosesNoRecordOfAMessageThatIsDivided(t *testing.T) {
 			r.refused = []string{"first second", "second"}
 			bad := &forward.RejectedError{Letter: forward.Letter{Final: true, Content: content("bad")}}
 			r.must(nil, r.reject("a0", forward.Letter{Retry: true, Content: content("first second"), Bad: bad}))
-			r.settle()
+			r.settleTrials()
 			if got := r.bodies(); !slices.Equal(got, []string{"bad", "second"}) {
 				t.Fatalf("the letters have %q", got)
 			}
