@@ -223,7 +223,8 @@ func (s *Store) moveLocked(to stage, letters ...*entry) error {
 			return err
 		}
 		s.update(func() {
-			if e.stage, e.retry = to, notRetried; to == done {
+			e.stage, e.retry = to, notRetried
+			if to == done {
 				s.index.finish(e)
 				s.full = false
 			}

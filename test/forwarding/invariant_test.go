@@ -126,7 +126,8 @@ func (h *history) check() verdict {
 		if !s.acknowledged || !s.valid() || !h.parked(s) && !s.among(h.handled) {
 			continue
 		}
-		if v.needless++; !s.unlucky || v.needless > maxNeedless {
+		v.needless++
+		if !s.unlucky || v.needless > maxNeedless {
 			v.addf("valid message became a dead letter", "%v, refused: %t%s", s, s.unlucky, h.reasonOf(s))
 		}
 	}

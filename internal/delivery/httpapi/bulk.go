@@ -85,9 +85,10 @@ var indexMember = regexp.MustCompile(`"_index"\s*:\s*"([^"]*)"`)
 
 // indexesOf returns the names by which actions address their indexes.
 func indexesOf(r *Request, actions []Action) (names []string) {
+	fallback := defaultIndex(r)
 	for _, action := range actions {
 		line, _, _ := bytes.Cut(bytes.TrimSpace(action.Text), []byte("\n"))
-		name := defaultIndex(r)
+		name := fallback
 		if match := indexMember.FindSubmatch(line); match != nil {
 			name = string(match[1])
 		}

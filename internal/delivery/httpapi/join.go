@@ -77,8 +77,9 @@ func (a *API) Part(r *Request, limit int) *Part {
 		delete(shared, "Content-Encoding")
 	}
 	p.envelope += fmt.Sprintf("%q %q", r.URL.RequestURI(), shared) // a map is printed in the order of its keys
+	target := "\n" + r.target()
 	for i := range p.Series {
-		p.Series[i] += "\n" + r.target()
+		p.Series[i] += target
 	}
 	p.Size, p.encoding = max(len(r.Body), len(p.records)/plainFactor), r.encoding()
 	return p

@@ -20,7 +20,7 @@ const (
 	memory = time.Minute
 	// The first round has up to firstProbes, which all queues of an upstream share. Later rounds have one.
 	firstProbes = 16
-	// nearProbes are tried one by one. After them the distance doubles.
+	// nearProbes are tried one by one. After them the distance grows exponentially, by a factor of two.
 	nearProbes = 4
 	// After longRun messages in a row are set aside, the end of the run is found by halving, and the rest becomes a bundle.
 	longRun = 16

@@ -214,11 +214,11 @@ func TestRefusedMessagesAmongStoredOnesWaitForAQuota(t *testing.T) {
 }
 
 func TestGoodMessageIsFoundWhereverItArrives(t *testing.T) {
-	for good, setAside := range map[int64]int{1: 1, 5: 5, maxTrusted: maxTrusted, 99: longRun} {
+	for good, letters := range map[int64]int{1: 1, 5: 5, maxTrusted: maxTrusted, 99: longRun} {
 		w := newWorld(good, func(offset int64) bool { return offset != good })
 		w.run(10 * time.Minute)
 		w.end++
-		if w.run(11 * time.Minute); !slices.Equal(w.stored, []int64{good}) || len(w.aside) != setAside {
+		if w.run(11 * time.Minute); !slices.Equal(w.stored, []int64{good}) || len(w.aside) != letters {
 			t.Errorf("behind %d bad ones, %v is stored and %d are set aside", good, w.stored, len(w.aside))
 		}
 	}
