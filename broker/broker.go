@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -53,8 +52,8 @@ type Broker struct {
 	settings  *settings.Table
 	groupSync *groupSync
 
-	commandTopic *commandTopic
-	expected     *expectedEdges
+	commandTopic *commands.TopicCreator
+	joins        *commands.Joins
 	commands     *commands.Service
 }
 
@@ -243,17 +242,21 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	returns := &returns{topics: b.topics, groups: b.groups, locks: b.locks, spool: sp, live: &b.live,
 		access: b.access, release: b.produce.releaseForResponse, stats: b.stats, returned: b.returned}
 	replier := &replier{admission: &b.produce.admission, reach: b.ClientConn, host: func() netip.AddrPort { return b.address }, log: o.Logger,
-		relay: o.RelayReply, edges: edgeReplies{admission: &b.produce.admission, spool: sp, stored: returns.stored, topic: o.Cluster + message.ReplyTopicSuffix}}
+		relay: o.RelayReply, edges: commands.Replies{
+			Access: b.access, Spool: sp, Stored: returns.stored, Topic: o.Cluster + message.ReplyTopicSuffix, WithOrigin: b.produce.admission.withOrigin,
+		}}
 	if o.StoreReplies {
 		replier.store = b.Put
 	}
 	b.routeWatcher = consume.NewRouteWatcher(b.routes)
 	answering := b.sharedParts(o, b.settings)
-	answering.consume = consume.New(b.consumeOptions(o))
+	consuming := b.consumeOptions(o)
+	consuming.KeepReport = b.commands.KeepReport
+	answering.consume = consume.New(consuming)
 	b.groupSync = &groupSync{registrar: b.registrar, routes: b.routes, groups: b.groups, log: o.Logger, tried: make(chan struct{})}
-	b.commandTopic = &commandTopic{access: b.access, registrar: b.registrar, routes: b.routes, topics: b.topics, log: o.Logger}
-	b.expected = &expectedEdges{core: &b.core, joining: map[string]time.Time{}}
-	answering.expected = b.expected
+	b.commandTopic = &commands.TopicCreator{Access: b.access, Registrar: b.registrar, Routes: b.routes, Topics: b.topics, Logger: o.Logger}
+	b.joins = &commands.Joins{Access: b.access, Missed: b.missed, Topics: b.topics, Registrar: b.registrar}
+	answering.joins = b.joins
 	administration := b.adminOptions(o)
 	administration.DeleteMessages = b.produce.deleteMessages
 	if len(o.NameServers) > 0 {
@@ -261,7 +264,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	}
 	answering.admin = admin.New(administration)
 	answering.sender = &sender{producePath: b.produce, broker: o.Name, resent: returns.resent, asked: b.clients.Asked, screen: o.Screen,
-		drops: newDropReporter(o, b.topics), order: newCommandOrder(b.access, o.Logger)}
+		drops: newDropReporter(o, b.topics), order: commands.NewOrderCheck(b.access, o.Logger)}
 	answering.returns, answering.locks, answering.replier = returns, queueLocks, replier
 	answering.pops, answering.transactions, answering.commands = b.pops, b.transactions, b.commands
 	answering.settings = &operatorSettings{b.settings}
@@ -308,12 +311,12 @@ func (b *Broker) Run(ctx context.Context) error {
 	group.Go(func() error { b.routeWatcher.Run(ctx); return nil })
 	registered := b.registrar.NextAttempt()
 	group.Go(func() error { b.groupSync.run(ctx, registered); return nil })
-	group.Go(func() error { b.commandTopic.run(ctx); return nil })
+	group.Go(func() error { b.commandTopic.Run(ctx); return nil })
 	subscribers := &subscriberSync{core: &b.core, log: b.groupSync.log}
 	group.Go(func() error { subscribers.run(ctx, b.groupSync.tried); return nil })
 	group.Go(func() error { b.commands.Run(ctx, b.registrar.NextAttempt); return nil })
 	group.Go(func() error { return b.pops.Run(keeping) })
-	group.Go(func() error { b.expected.run(ctx); return nil })
+	group.Go(func() error { b.joins.Run(ctx); return nil })
 	group.Go(func() error { return b.rates.Run(keeping) })
 	group.Go(func() error { return b.stats.Run(keeping) })
 	group.Go(func() error { return b.transactions.Run(serving) })

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
+	"github.com/sluicemq/sluice/broker/internal/commands"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -35,7 +36,7 @@ type replier struct {
 	host  func() netip.AddrPort
 	log   *slog.Logger
 	relay func(context.Context, *message.Message) (remote bool, err error) // see Options.RelayReply
-	edges edgeReplies
+	edges commands.Replies
 }
 
 // reply answers 324 and 325 when the client that asked has the reply, or with why it
@@ -49,7 +50,7 @@ func (r *replier) reply(ctx context.Context, c *remoting.Conn, req *protocol.Com
 	}
 	fromEdge := access.EdgeOf(c) != nil
 	if err == nil && fromEdge {
-		err = r.edges.admit(c, req, &h)
+		err = r.edges.Admit(c, req, &h)
 	}
 	stores := r.store != nil && !fromEdge // an edge stores only in its topics, and at its rate
 	if err == nil && stores {

@@ -40,7 +40,7 @@ type parts struct {
 	lander   *lander // nil in a sidecar
 	settings *operatorSettings
 	pinger   pinger
-	expected *expectedEdges
+	joins    *commands.Joins
 
 	transactions *transaction.Coordinator
 }
@@ -156,7 +156,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		maps.Copy(table, managementHandlers{p.lander.edges, p.access}.routes())
 		withholdQuotes(table, p.access, protocol.ListEdges, protocol.ListRollouts, protocol.ListAudit)
 		maps.Copy(table, p.access.EnrollmentRoutes())
-		table[protocol.EnrollEdge] = p.expected.watchJoins(table[protocol.EnrollEdge])
+		table[protocol.EnrollEdge] = p.joins.Watch(table[protocol.EnrollEdge])
 		maps.Copy(table, p.access.AdmissionRoutes(p.lander.edges))
 	}
 	refuse(table)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
+	"github.com/sluicemq/sluice/broker/internal/commands"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/stats"
@@ -32,7 +33,7 @@ type sender struct {
 	broker string // its name, for recall handles
 	screen Screen // may be nil
 	drops  *dropReporter
-	order  *commandOrder
+	order  *commands.OrderCheck
 
 	committer committer
 }
@@ -217,7 +218,7 @@ func (s *sendStream) stageRequest(req *protocol.Command) error {
 	if o.repeats = [2]int{repeats, st.repeats.len()}; send != nil {
 		send.NoWait = !wait
 		if topic.WriteQueueNums > 1 && !st.traits.ordered && lookup.IsCommandTopic(m.Topic) {
-			s.order.note(m)
+			s.order.Note(m)
 		}
 		s.noteStaged(&o, req, send, st.batch.Size()-before)
 	}

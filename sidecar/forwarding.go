@@ -16,7 +16,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/edge"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/streams"

@@ -10,7 +10,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/edge"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"

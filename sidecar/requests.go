@@ -11,7 +11,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/internal/replyto"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/replyto"
 )
 
 // screen returns the engine's broker.Screen. Beyond ingest.Screen, it rejects a message that goes round

@@ -6,7 +6,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
-	"github.com/sluicemq/sluice/sidecar/internal/tracking"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 )
 
 // TakesCommands reports whether a downlink reads the topic of commands from an upstream.

@@ -8,7 +8,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/replyto"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/replyto"
 )
 
 // Reply passes a reply to the upstream that the request came from, and returns nil once the requester has it.

@@ -19,8 +19,8 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
-	"github.com/sluicemq/sluice/sidecar/internal/tracking"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 )
 
 // Settings are the subscriptions, by name.

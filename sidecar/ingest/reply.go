@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/sluicemq/sluice/protocol/rights"
-	"github.com/sluicemq/sluice/sidecar/internal/replyto"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/replyto"
 )
 
 // Reply answers a request that a downlink has fetched, and returns nil once the requester has the reply. token is the

@@ -8,8 +8,8 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
-	"github.com/sluicemq/sluice/sidecar/internal/tracking"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 

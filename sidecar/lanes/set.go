@@ -16,7 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/timestamps"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"

@@ -11,7 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
-	"github.com/sluicemq/sluice/sidecar/internal/tracking"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 )
 
 // savedCommand names the last user property of a saved message that is a command. Its control character keeps it from

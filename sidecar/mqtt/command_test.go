@@ -9,7 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 )
 
 // A liveTopic gives a feed what the test sends.

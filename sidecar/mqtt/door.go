@@ -16,8 +16,8 @@ import (
 	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
-	"github.com/sluicemq/sluice/sidecar/internal/tracking"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool/segment"
 )

@@ -13,9 +13,9 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
-	"github.com/sluicemq/sluice/sidecar/internal/replyto"
-	"github.com/sluicemq/sluice/sidecar/internal/tracking"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/replyto"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 )
 
 // A Feed gives subscribers what comes into a local topic by other doors or by the downlink.

@@ -8,7 +8,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/internal/replyto"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/replyto"
 )
 
 // replyPath returns the path to which a program posts its reply to a message, or "" if that is not a fetched request.

@@ -1,5 +1,6 @@
-// Package commands tells the senders of commands what has become of them. It derives that from the topic, the offsets
-// of the edges' downlinks and the ranges that those report, and stores nothing itself.
+// Package commands is the core's side of commands. It creates their topic, subscribes edges from their first join on,
+// checks their replies, and tells senders what has become of each command. It derives that from the topic, the offsets
+// of the edges' downlinks and the ranges that those report.
 package commands
 
 import (

@@ -49,6 +49,8 @@ type Options struct {
 	Visible func(group, topic string, f spool.Filter) spool.Filter
 	// RetainedFrom (may be nil) returns the offset from which q is retained for a group, and whether it is.
 	RetainedFrom func(group string, q *spool.Queue) (int64, bool)
+	// KeepReport (nil in a standby) gets the body of a commit in the topic of commands, and reports whether it has kept it.
+	KeepReport func(group string, queue int32, body []byte) bool
 
 	Standby      bool // the broker is read-only, and its log may be behind the master's
 	SlaveReads   bool // responses may send a group to a slave
@@ -81,7 +83,7 @@ func New(o Options) Handlers {
 		},
 		Offsets: &Offsets{
 			topics: o.Topics, groups: o.Groups, offsets: o.Offsets, commits: commits, spool: o.Spool,
-			routes: o.Routes, window: window, retainedFrom: o.RetainedFrom,
+			routes: o.Routes, window: window, retainedFrom: o.RetainedFrom, keepReport: o.KeepReport,
 		},
 	}
 }

@@ -28,7 +28,8 @@ type Offsets struct {
 	routes  *routing.Routes
 	window  MemoryWindow
 
-	retainedFrom func(group string, q *spool.Queue) (int64, bool) // Options.RetainedFrom
+	retainedFrom func(group string, q *spool.Queue) (int64, bool)  // Options.RetainedFrom
+	keepReport   func(group string, queue int32, body []byte) bool // Options.KeepReport
 }
 
 // queue returns the queue that a request names, or an error if its topic has no such queue.
@@ -111,7 +112,9 @@ func (o *Offsets) Commit(_ context.Context, conn *remoting.Conn, req *protocol.C
 	if err != nil {
 		return nil, err
 	}
-	reported := o.keepReport(h, req.Body) // first, so that no command seems to be passed without one
+	// The report comes first, so that no command seems to be passed without one.
+	hasReport := len(req.Body) > 0 && h.Topic == enroll.CommandTopic && o.keepReport != nil
+	reported := hasReport && o.keepReport(h.ConsumerGroup, h.QueueID, req.Body)
 	_, known := o.offsets.Query(h.Topic, h.ConsumerGroup, h.QueueID)
 	if err := o.commits.store(conn, req, epoch, h.ConsumerGroup, queue, h.CommitOffset); err != nil {
 		return nil, err
@@ -130,20 +133,6 @@ func (o *Offsets) Commit(_ context.Context, conn *remoting.Conn, req *protocol.C
 		resp.AddField(outcome.FieldAccepted, "1")
 	}
 	return resp, nil
-}
-
-// keepReport stores the body of a commit, if that is an edge's report on its commands.
-func (o *Offsets) keepReport(h *protocol.UpdateConsumerOffsetRequest, body []byte) bool {
-	if len(body) == 0 || h.Topic != enroll.CommandTopic {
-		return false
-	}
-	report, err := outcome.ParseReport(body)
-	s := o.commits.missed.Subscribe(h.Topic, h.ConsumerGroup)
-	if err != nil || s == nil {
-		return false
-	}
-	s.Reported(h.QueueID, report)
-	return true
 }
 
 // Search returns a queue's offset at a store time (29).

@@ -21,7 +21,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/spool"
 )
 

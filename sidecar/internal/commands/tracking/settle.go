@@ -9,7 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/expiry"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/spool"
 )
 

@@ -1,4 +1,4 @@
-package broker
+package commands
 
 import (
 	"log/slog"
@@ -13,9 +13,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// A commandOrder warns when a client spreads the commands for an enrolled edge over queues, as Apache's clients do
+// An OrderCheck warns when a client spreads the commands for an enrolled edge over queues, as Apache's clients do
 // by default. Their responses have no place for a warning. It is safe for concurrent use.
-type commandOrder struct {
+type OrderCheck struct {
 	access   *access.Control
 	log      *slog.Logger
 	warnings rate.Sometimes
@@ -26,12 +26,13 @@ type commandOrder struct {
 
 type commandAddress struct{ topic, edge string }
 
-func newCommandOrder(c *access.Control, log *slog.Logger) *commandOrder {
-	return &commandOrder{access: c, log: log, warnings: rate.Sometimes{Interval: time.Hour}, last: map[commandAddress]int32{}}
+// NewOrderCheck returns an OrderCheck that has seen no command.
+func NewOrderCheck(c *access.Control, log *slog.Logger) *OrderCheck {
+	return &OrderCheck{access: c, log: log, warnings: rate.Sometimes{Interval: time.Hour}, last: map[commandAddress]int32{}}
 }
 
-// note records a message without an ordering key in a topic of commands.
-func (c *commandOrder) note(m *message.Message) {
+// Note records a message without an ordering key in a topic of commands.
+func (c *OrderCheck) Note(m *message.Message) {
 	edge, ownTopic := strings.CutPrefix(m.Topic, enroll.CommandsOf)
 	if !ownTopic {
 		edge, _ = m.Property(message.PropertyTags)
