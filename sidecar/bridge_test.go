@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/spool"
 )
 
 func TestBridgesWithAllTopicsBothWaysHaveNoLoopsOrEchoes(t *testing.T) {
@@ -260,7 +261,8 @@ func TestSlowSubscriberGetsALongQueueWithItsQoSThroughARename(t *testing.T) {
 		b.sub.To = "renamed"
 		b.reload(false, downlink.Settings{"e": b.sub})
 		stalled.delay.Store(0)
-		if unread := b.sidecar.unbridged(); len(unread) == 0 {
+		lacking := func(u spool.Unread) bool { return u.From < b.spool.Queue(u.Topic, u.Queue).Max() }
+		if !slices.ContainsFunc(b.sidecar.waiting.Unread(), lacking) {
 			t.Error("the spool need not keep what the subscriber lacks")
 		}
 		time.Sleep(2 * time.Minute)

@@ -7,7 +7,6 @@ import (
 	"net"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
@@ -31,8 +30,6 @@ type devices struct {
 	syslog   *syslog.Door
 	open     []deviceDoor
 	health   *health.Registry
-
-	bridging atomic.Pointer[mqtt.Door] // mqtt, for the spool's retention, which runs before that is opened
 }
 
 type deviceDoor interface {
@@ -98,7 +95,6 @@ func openMQTT(s *Sidecar, o *Options, sp *spool.Spool, in *ingest.Door) (_ devic
 		return s.streams.Confirm(ctx, sp.Queue(topic, at.QueueID), at.QueueOffset, at.QueueOffset+1, time.Now().Add(confirmWithin))
 	}
 	s.devices.mqtt, err = mqtt.New(m)
-	s.devices.bridging.Store(s.devices.mqtt)
 	return s.devices.mqtt, err
 }
 

@@ -112,7 +112,7 @@ func (s *Sidecar) openHTTP(o Options) {
 		return
 	}
 	options := httpOptions(&o, s.ingest, s.monitor, s.listeners.http)
-	options.Served = s.commands.Served
+	options.Served, options.ReadWithoutGroup = s.commands.Served, s.waiting.Read
 	s.http = web.New(options)
 }
 

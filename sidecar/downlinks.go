@@ -34,6 +34,7 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints, Expiry: s.expiry, Commands: s.commands,
 		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door("downlink").Position(cursor) },
 		Put: func(ctx context.Context, topic string, messages []ingest.Message) error {
+			s.waiting.Add(topic)
 			_, err := s.ingest.Door("downlink").Put(ctx, ingest.Client{Trusted: true}, topic, messages)
 			return err
 		},
@@ -47,12 +48,7 @@ func (s *Sidecar) openCommands(o Options) (err error) {
 		File: state.NewFileWithDir(o.FS, filepath.Join(o.Dir, tracking.Path), o.Logger), Spool: s.spool, Expiry: s.expiry, Logger: o.Logger,
 		Crashed: s.spool.Crashed() || o.Replication != nil,
 		Groups:  func(q *spool.Queue) map[string]outcome.Position { return s.engine.GroupPositions(q) },
-		Queues: func(topic string) int32 {
-			if t, ok := s.engine.Topics().Get(topic); ok {
-				return max(t.ReadQueueNums, t.WriteQueueNums)
-			}
-			return 0
-		},
+		Queues:  s.queueCount,
 	})
 	return err
 }

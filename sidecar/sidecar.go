@@ -24,6 +24,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/waiting"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sidecar/syslog"
@@ -105,6 +106,7 @@ type Sidecar struct {
 
 	checkpoints *checkpoints.Store // of the downlinks
 	commands    *tracking.Tracker
+	waiting     *waiting.Table
 
 	unregister func() // removes the parts from Options.Health
 
@@ -185,7 +187,9 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		return nil, fmt.Errorf("open the RocketMQ input: %w", err)
 	}
 	s.engine = engine
-	sp.KeepFor(s.unread) // before the first append, which may delete
+	if err := s.keepUnread(o); err != nil { // before the first append, which may delete
+		return nil, err
+	}
 	door.topics, door.address, door.ensure = engine.Topics(), engine.Advertised, queues.ensure
 	if err := s.openTopics(o, sp); err != nil {
 		return nil, err
@@ -238,8 +242,10 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	group.Go(func() error { return s.devices.run(ctx) })
 	group.Go(func() error { return s.topics.run(ctx) })
 	group.Go(func() error { s.commands.Run(ctx); return nil })
+	group.Go(func() error { s.waiting.Run(ctx); return nil })
 	err := group.Wait()
 	s.commands.Close()
+	s.waiting.Close()
 	if err := s.streams.SaveSkipped(context.WithoutCancel(ctx)); err != nil { // inputs can skip data while they stop
 		s.log.Warn("cannot save the gap records of data that inputs skipped", "err", err)
 	}

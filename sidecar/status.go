@@ -26,7 +26,7 @@ func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
 		Unacknowledged:   s.engine.Queries().UnacknowledgedByGroup,
 		GroupDeadLetters: s.engine.Queries().DeadLettersByGroup,
 	}
-	s.unregister = o.Health.Add(healthRole, sp, s.engine, s.lanes, &s.rings, s.checkpoints, s.edge.Clones())
+	s.unregister = o.Health.Add(healthRole, sp, s.engine, s.lanes, &s.rings, s.checkpoints, s.waiting, s.edge.Clones())
 	if o.Replication != nil {
 		from.Replication = o.Replication.Status
 	}

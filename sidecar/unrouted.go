@@ -66,7 +66,7 @@ func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
 
 // local reports whether the settings show that a topic is meant for consumers on this host.
 func (s Settings) local(topic, edge string) bool {
-	return receives(s.downlinks(edge), topic) || len(s.Lanes) == 0 || topic == s.DeadLetters.NoticeTopic
+	return len(storingIn(s.downlinks(edge), topic)) > 0 || len(s.Lanes) == 0 || topic == s.DeadLetters.NoticeTopic
 }
 
 // logNew logs each unrouted topic once. Calls must not overlap.

@@ -113,6 +113,7 @@ var neighbours = map[string][]string{
 	"internal/observe/console/source":    {"sidecar/deadletters", "sidecar/status", "sidecar/streams"},
 	"sidecar/ingest":                     {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "sidecar/streams"},
 	"sidecar/internal/commands/tracking": {"sidecar/internal/commands/expiry"},
+	"sidecar/internal/commands/waiting":  {"sidecar/internal/commands/expiry", "sidecar/internal/commands/tracking"},
 	"sidecar/lanes":                      {"sidecar/internal/commands/expiry", "sidecar/internal/timestamps", "sidecar/deadletters", "sidecar/streams"},
 	"sidecar/simulate":                   {"sidecar/lanes", "sidecar/status", "sidecar/streams"},
 	"sidecar/status":                     {"sidecar/deadletters", "sidecar/downlink", "sidecar/ingest", "sidecar/lanes", "sidecar/streams"},

@@ -88,6 +88,8 @@ type Options struct {
 
 	// Served (may be nil) is told of each event that was written to a reader, whose group may be "".
 	Served func(group, topic string, properties []byte)
+	// ReadWithoutGroup (may be nil) is told of each message that was written to a reader without a group.
+	ReadWithoutGroup func(*message.Message)
 }
 
 // A Door serves HTTP.

@@ -172,6 +172,9 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 	for i := 0; f.o.Served != nil && i < len(batch); i++ {
 		f.o.Served(f.group, f.topic, batch[i].Properties)
 	}
+	for i := 0; f.o.ReadWithoutGroup != nil && f.group == "" && i < len(batch); i++ {
+		f.o.ReadWithoutGroup(&batch[i])
+	}
 	if !f.autoCommit {
 		return nil
 	}

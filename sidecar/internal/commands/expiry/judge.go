@@ -13,7 +13,7 @@ const maxCounted = 16 << 10
 // A Judge applies the times to live of one sidecar. Its methods may be called concurrently. For a nil Judge nothing expires.
 type Judge struct {
 	Clock     *clock.Clock
-	Residence func(logOffset int64) time.Duration // how long a record has been in the log, with the apparent time off
+	Residence func(logOffset int64) time.Duration // how long a record has been in the log, by clock.Age.Longest
 	StreamTTL func(topic string) time.Duration
 	Count     func(upstream, topic string) // is told once of each command that is withheld
 

@@ -35,9 +35,14 @@ func (t *Tracker) update(stamp Stamp, change func(*Source, span)) {
 	}
 }
 
+// followsLocked reports whether the ranges have the state of a command.
+func (s *Source) followsLocked(at span) bool {
+	current := at.generation == s.Generation || (at.generation == s.Generation-1 && at.to <= s.Rewound)
+	return at.source == s.id && current && at.from >= s.Forgotten
+}
+
 func (s *Source) isOpenLocked(at span) bool {
-	current := at.generation == s.Generation || at.generation == s.Generation-1 && at.to <= s.Rewound
-	return at.source == s.id && current && at.from >= s.Forgotten && !s.Ranges.At(at.to-1).Final()
+	return s.followsLocked(at) && !s.Ranges.At(at.to-1).Final()
 }
 
 func (t *Tracker) setReader(stamp Stamp, group string, state outcome.State) {

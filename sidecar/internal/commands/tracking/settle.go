@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// window is how many of a local queue's last messages are followed. Earlier commands keep their state.
+	// window is how many messages a pass reads at a local queue's first open command, and again at its end. The commands
+	// in between keep their state until either window reaches them.
 	window = 1024
 	// expiryMargin lets a reader that was just in time be heard of.
 	expiryMargin = 100 * time.Millisecond
@@ -44,7 +45,7 @@ func (s *Source) settle() bool {
 	t := s.tracker
 	t.settling.Lock()
 	defer t.settling.Unlock()
-	var open []command
+	var open []span
 	complete := true
 	for id := range t.o.Queues(s.Topic) {
 		found, all := s.settleQueue(t.o.Spool.Queue(s.Topic, id))
@@ -52,7 +53,6 @@ func (s *Source) settle() bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.awaited = slices.CompactFunc(slices.Clone(open), func(a, b command) bool { return a.queue == b.queue })
 	if !complete {
 		return len(open) > 0
 	}
@@ -63,25 +63,50 @@ func (s *Source) settle() bool {
 	return len(open) > 0
 }
 
-// settleQueue returns the open commands of a queue, and whether those are all.
-func (s *Source) settleQueue(q *spool.Queue) (open []command, complete bool) {
-	t, end, last := s.tracker, q.Max(), s.queues[q.ID()]
-	from := max(last.first.offset, q.Min())
-	found, complete := t.read(q, max(from, end-window), end)
-	if from > q.Min() && (len(found) == 0 || found[0].logOffset != last.first.logOffset) { // the topic may have been deleted
-		from = q.Min()
-		found, complete = t.read(q, max(from, end-window), end)
-	}
+// settleQueue returns spans that cover the open commands of a queue. complete is false if it cannot read the queue.
+func (s *Source) settleQueue(q *spool.Queue) (open []span, complete bool) {
+	t, last := s.tracker, s.queues[q.ID()]
 	// The positions come first, because an event precedes the move that it explains.
-	retries, groups := t.retries.Load(), t.o.Groups(q)
+	retries := t.retries.Load()
+	next := localQueue{first: q.Min(), deletedAt: t.o.Spool.DeletedBefore(q.Topic()), groups: t.o.Groups(q)}
+	if next.deletedAt <= last.deletedAt {
+		next.first = max(next.first, last.first)
+	}
+	defer func() { s.queues[q.ID()] = next }()
+	for from, end := next.first, q.Max(); from < end; from += window {
+		if len(open) > 0 && from < end-window {
+			from, open = end-window, append(open, span{from: open[0].from, to: math.MaxInt64})
+		}
+		to := min(from+window, end)
+		found, ok := t.read(q, from, to)
+		for _, c := range s.settleEach(found, last.groups, next.groups, retries) {
+			if len(open) == 0 && ok {
+				next.first = c.offset
+			}
+			open = append(open, c.span)
+		}
+		if !ok {
+			return open, false
+		}
+		if len(open) == 0 {
+			next.first = to
+		}
+	}
+	return open, true
+}
+
+// settleEach updates the states of commands, and returns those that stay open. before and now are the groups' positions at
+// the last pass and at this one, and retries is the count of Tracker.retries before the latter.
+func (s *Source) settleEach(commands []command, before, now map[string]outcome.Position, retries int64) (open []command) {
+	t := s.tracker
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, c := range found {
+	for _, c := range commands {
 		if !s.isOpenLocked(c.span) {
 			continue
 		}
-		s.forgetSkippedLocked(c, last.groups, groups)
-		state := s.stateLocked(c, groups, retries != t.retries.Load())
+		s.forgetSkippedLocked(c, before, now)
+		state := s.stateLocked(c, now, retries != t.retries.Load())
 		if state != s.Ranges.At(c.to-1) {
 			s.setLocked(c.from, c.to, state)
 		}
@@ -89,18 +114,7 @@ func (s *Source) settleQueue(q *spool.Queue) (open []command, complete bool) {
 			open = append(open, c)
 		}
 	}
-	// Stored commands may be outside the window, unless the first that is known is within it.
-	first := slices.IndexFunc(s.Ranges, func(r outcome.Range) bool { return r.State == outcome.Stored })
-	complete = complete && (from >= end-window || first < 0 || len(open) > 0 && open[0].from <= s.Ranges[first].From)
-	switch {
-	case !complete:
-	case len(open) > 0:
-		last.first = open[0]
-	case len(found) > 0:
-		last.first = found[len(found)-1]
-	}
-	s.queues[q.ID()] = localQueue{last.first, groups}
-	return open, complete
+	return open
 }
 
 // read returns the commands of q in [from, to), and false if some may be missing.
@@ -159,7 +173,7 @@ func (s *Source) wasReadLocked(from, to int64) bool {
 }
 
 // settleDeletedLocked ends the stored commands that are not among the open ones, because the edge has deleted them.
-func (s *Source) settleDeletedLocked(open []command) {
+func (s *Source) settleDeletedLocked(open []span) {
 	gone := s.Ranges.With(s.Next, math.MaxInt64, outcome.Unknown) // a power cut may have taken these, and they come again
 	for _, c := range open {
 		gone = gone.With(c.from, c.to, outcome.Unknown)

@@ -16,14 +16,14 @@ type Source struct {
 	tracker *Tracker
 	id      uint32
 	changed wake.Signal
-	awaited []command            // the first open one of each local queue; guarded by Tracker.mu
 	queues  map[int32]localQueue // guarded by Tracker.settling
 }
 
 // A localQueue is what the last pass over a queue has found.
 type localQueue struct {
-	first  command // no earlier command is open
-	groups map[string]outcome.Position
+	first     int64 // no command before this offset is open
+	deletedAt int64 // Spool.DeletedBefore at that time
+	groups    map[string]outcome.Position
 }
 
 type savedSource struct {

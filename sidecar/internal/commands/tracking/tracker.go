@@ -124,16 +124,30 @@ func (t *Tracker) Run(ctx context.Context) {
 	}
 }
 
-// Awaited returns where the open commands begin. They may wait for a first consumer, or in an MQTT session.
-func (t *Tracker) Awaited() (all []spool.Unread) {
+// State returns that of a stored command. It is outcome.Unknown for one that the tracker does not follow, or no longer does.
+func (t *Tracker) State(stamp Stamp) outcome.State {
+	if stamp == "" {
+		return outcome.Unknown
+	}
+	at, ok := stamp.parse()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, s := range t.content.Sources {
-		for _, c := range s.awaited {
-			all = append(all, spool.Unread{Topic: s.Topic, Queue: c.queue, From: c.offset, Rank: spool.RankImportant})
-		}
+	switch s := t.content.Sources[at.source]; {
+	case !ok || s == nil || !s.followsLocked(at):
+		return outcome.Unknown
+	case s.isOpenLocked(at):
+		return outcome.Stored
+	default:
+		return s.Ranges.At(at.to - 1)
 	}
-	return all
+}
+
+// Feeds returns the last offsets that Fed has recorded for a topic, and whether it has a feed.
+func (t *Tracker) Feeds(topic string) (offsets []int64, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	offsets, ok = t.feeds[topic]
+	return offsets, ok
 }
 
 // Close saves what consumers have done since Run has ended.
