@@ -44,6 +44,7 @@ type Config struct {
 
 	overlayBase string
 	hiddenEdits Problems
+	omissions   Problems
 
 	tokenErrors map[string]error // by key, of the join tokens that are needed but cannot be used
 }

@@ -97,7 +97,8 @@ func (l Loader) fileLayers(file []byte) (*layers, error) {
 	if err != nil {
 		return nil, Problems{{Origin: at, Text: err.Error()}}
 	}
-	if l.File != "" && strings.TrimSpace(string(file)) == "" {
+	b.emptyFile = l.File != "" && isEmpty(string(file), isBrokerConf(l.File))
+	if b.emptyFile {
 		b.notes = append(b.notes, l.File+": the file is empty, so the defaults apply")
 	}
 	if isBrokerConf(l.File) {
@@ -105,6 +106,21 @@ func (l Loader) fileLayers(file []byte) (*layers, error) {
 	}
 	return b, b.yaml(file, at)
 }
+
+// isEmpty reports whether a file is blank, or is YAML with nothing but comments.
+func isEmpty(text string, brokerConf bool) bool {
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		isFiller := line == "---" || strings.HasPrefix(line, "#")
+		if line != "" && (brokerConf || !isFiller) {
+			return false
+		}
+	}
+	return true
+}
+
+// emptyFileText is the problem of a file that a failed write may have emptied. The default roles would make an edge its own core.
+const emptyFileText = "the file is empty; restore it, or give the roles with --set roles=… or SLUICE_ROLES"
 
 // Parse is Load with a text in the place of the file's.
 func (l Loader) Parse(file []byte) (*Config, error) { return l.parseOverlaid(file) }
@@ -119,6 +135,9 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	}
 	if err := b.set(l.Set); err != nil {
 		return nil, err
+	}
+	if source := b.origins["roles"].Source; b.emptyFile && source != FromEnv && source != FromSet {
+		return nil, Problems{{Origin: Origin{Source: FromFile, Name: l.File}, Text: emptyFileText}}
 	}
 	if err := b.overlay(overlay); err != nil {
 		return nil, err
@@ -165,6 +184,8 @@ type layers struct {
 	expansions       map[string]expansion
 	unknownVariables map[string]error // by name
 	problems         Problems
+	omissions        Problems // of a stored overlay
+	emptyFile        bool
 	notes            []string
 	unread           []string
 	ha               *haSettings // nil unless the file is a broker.conf
@@ -323,7 +344,7 @@ func (s *source) find(key string) *node {
 // config turns the finished tree into a Config.
 func (b *layers) config() (*Config, error) {
 	b.schema.fillDefaults(b.tree, "", "", b.origins)
-	c := &Config{origins: b.origins, notes: b.notes, unread: b.unread, files: map[string]keyFile{}, written: map[string]string{}, tokenErrors: map[string]error{}}
+	c := &Config{origins: b.origins, notes: b.notes, omissions: b.omissions, unread: b.unread, files: map[string]keyFile{}, written: map[string]string{}, tokenErrors: map[string]error{}}
 	if err := b.merged().Unmarshal("", c); err != nil {
 		return nil, fmt.Errorf("assemble the configuration: %w", err)
 	}

@@ -21,6 +21,9 @@ type Overlay struct {
 	// Base records what the edge's own sources said when an overlay first replaced each key. It is empty, or from
 	// Config.OverlayBase. Later changes of those keys are Config.HiddenEdits.
 	Base string
+	// Stored says that the edge has accepted the overlay before, perhaps in a later release. The keys that this release
+	// cannot read are then left out, and are Config.OverlayOmissions.
+	Stored bool
 }
 
 const overlayKeys = "an overlay can set only log.level and, below sidecar, streams, removed_streams, routes, commands, downlinks, " +
@@ -28,16 +31,26 @@ const overlayKeys = "an overlay can set only log.level and, below sidecar, strea
 
 // Check returns the Problems that the overlay would have at any edge.
 func (o Overlay) Check() error {
+	_, err := o.keys()
+	return err
+}
+
+// keys returns the sorted keys that the overlay sets, and the error of Check.
+func (o Overlay) keys() ([]string, error) {
 	b, err := Loader{}.fileLayers(nil)
 	if err == nil {
 		err = b.overlay(o)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	b.reportExpansions(false)
-	return b.problems.err()
+	isDefault := func(key string) bool { return b.origins[key].Source == FromDefault }
+	return slices.DeleteFunc(sortedKeys(b.origins), isDefault), b.problems.err()
 }
+
+// OverlayOmissions returns what this release has left out of a stored overlay. It is also among the Notes.
+func (c *Config) OverlayOmissions() []Problem { return c.omissions }
 
 func (b *layers) overlay(o Overlay) error {
 	if o.Text == "" {
@@ -45,11 +58,15 @@ func (b *layers) overlay(o Overlay) error {
 	}
 	s := b.newSource(Origin{Source: FromFile, Name: o.Name})
 	s.env = newEnvironment(nil)
-	s.env.overlay, s.streamsOnly = true, o.StreamsOnly
+	s.env.overlay, s.streamsOnly, s.lenient = true, o.StreamsOnly, o.Stored
 	if err := b.load(rawbytes.Provider([]byte(o.Text)), s, s); err != nil {
 		return err
 	}
 	b.took(s)
+	b.omissions = s.omissions
+	for _, p := range s.omissions {
+		b.notes = append(b.notes, "left out: "+p.String())
+	}
 	return nil
 }
 

@@ -15,25 +15,36 @@ import (
 const respelledMark = "# Sluice has given these keys the names that every release knows.\n"
 
 // Portable checks the overlay, and returns its text with the original names of the keys, which edges of every release
-// can read. Comments and line numbers stay as they are.
+// can read. A comment at its end names the keys that some releases lack. Comments and line numbers stay as they are.
 func (o Overlay) Portable() (string, error) {
-	if err := o.Check(); err != nil {
+	o.Text, _ = keynames.CutNewer(o.Text)
+	keys, err := o.keys()
+	if err != nil {
 		return "", err
 	}
 	text, complete := respellYAML(o.Text, keynames.Original)
-	switch {
-	case !complete || Overlay{Text: text}.Check() != nil:
+	if !complete || (Overlay{Text: text}).Check() != nil {
 		return "", fmt.Errorf("%s: cannot convert the keys for edges of other releases; write each key once, under one name and without escapes", o.Name)
-	case text == o.Text:
-		return text, nil
 	}
-	return withMark(text), nil
+	respelled := text != o.Text
+	if newer := slices.DeleteFunc(keys, isOldKey); len(newer) > 0 {
+		text = withComment(text, keynames.NewerComment(newer))
+	}
+	if respelled {
+		text = withComment(text, respelledMark)
+	}
+	return text, nil
 }
 
-// withMark appends respelledMark, unless the line break before it would become part of a block scalar that ends the text.
-func withMark(text string) string {
+// isOldKey reports whether every release with overlays has a key.
+func isOldKey(key string) bool {
+	return !slices.ContainsFunc(keynames.Newer, func(pattern string) bool { return matchesKey(pattern, key) })
+}
+
+// withComment appends a line, unless the line break before it would become part of a block scalar that ends the text.
+func withComment(text, line string) string {
 	if strings.HasSuffix(text, "\n") {
-		return text + respelledMark
+		return text + line
 	}
 	last, _ := parseYAML(text)
 	for len(last.Content) > 0 {
@@ -42,12 +53,13 @@ func withMark(text string) string {
 	if last.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
 		return text
 	}
-	return text + "\n" + respelledMark
+	return text + "\n" + line
 }
 
 // AsWritten returns the text of an overlay as it was before Portable.
 func (o Overlay) AsWritten() string {
-	text, respelled := strings.CutSuffix(o.Text, respelledMark)
+	text, _ := keynames.CutNewer(o.Text)
+	text, respelled := strings.CutSuffix(text, respelledMark)
 	if respelled {
 		text, _ = respellYAML(text, keynames.Current) // a key that keeps its name still works
 	}
@@ -62,7 +74,8 @@ type keyEdit struct {
 
 // respellYAML converts the names of the keys in a document, and reports whether it has found them all in the text.
 func respellYAML(text string, convert func(key string) string) (string, bool) {
-	lines, edits := strings.SplitAfter(text, "\n"), keyEdits(text, convert)
+	root, _ := parseYAML(text)
+	lines, edits := strings.SplitAfter(text, "\n"), keyEdits(root, convert)
 	slices.SortFunc(edits, func(a, b keyEdit) int { return cmp.Compare(b.key.Column, a.key.Column) }) // an edit moves what follows it
 	for _, e := range edits {
 		if e.key.Line > len(lines) {
@@ -74,11 +87,12 @@ func respellYAML(text string, convert func(key string) string) (string, bool) {
 		lines[e.key.Line-1] = before + strings.Replace(rest, e.key.Value, e.name, 1)
 	}
 	text = strings.Join(lines, "")
-	return text, len(keyEdits(text, convert)) == 0
+	root, _ = parseYAML(text)
+	return text, len(keyEdits(root, convert)) == 0
 }
 
-// keyEdits lists the keys of a document whose names convert changes. It follows aliases and merge keys.
-func keyEdits(text string, convert func(key string) string) []keyEdit {
+// keyEdits lists the keys of a document whose names convert changes. It follows aliases and merge keys. root may be nil.
+func keyEdits(root *yaml.Node, convert func(key string) string) []keyEdit {
 	var edits []keyEdit
 	visited := map[*yaml.Node]bool{}
 	var walk func(section string, y *yaml.Node)
@@ -103,7 +117,7 @@ func keyEdits(text string, convert func(key string) string) []keyEdit {
 			}
 		}
 	}
-	if root, _ := parseYAML(text); root != nil {
+	if root != nil {
 		walk("", root)
 	}
 	return edits

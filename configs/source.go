@@ -23,13 +23,15 @@ const (
 // A source reads one of the four places into a tree of typed values, following the schema, and
 // notes where each value stood. It implements koanf.Parser for YAML documents.
 type source struct {
-	schema   *node
-	at       Origin // of what is being read; the line is filled in for files
-	origins  map[string]Origin
-	replaced []string // tables and lists that this source gives as a whole
-	problems Problems
+	schema    *node
+	at        Origin // of what is being read; the line is filled in for files
+	origins   map[string]Origin
+	replaced  []string // tables and lists that this source gives as a whole
+	problems  Problems
+	omissions Problems // take the place of problems if lenient is set
 
 	streamsOnly        bool // see Overlay
+	lenient            bool // see Overlay.Stored
 	env                *environment
 	expansions         map[string]expansion
 	values, valueBytes int // read so far
@@ -92,7 +94,12 @@ func (s *source) originOf(line int) Origin {
 }
 
 func (s *source) problem(key string, line int, format string, args ...any) {
-	s.problems = append(s.problems, Problem{Key: key, Origin: s.originOf(line), Text: fmt.Sprintf(format, args...)})
+	p := Problem{Key: key, Origin: s.originOf(line), Text: fmt.Sprintf(format, args...)}
+	if !s.lenient {
+		s.problems = append(s.problems, p)
+	} else if len(s.omissions) < maxProblems {
+		s.omissions = append(s.omissions, p)
+	}
 }
 
 // keys reads a YAML mapping into a section or a table.

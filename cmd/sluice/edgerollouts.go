@@ -88,9 +88,10 @@ func (f *rolloutFlags) follow(ctx context.Context, c *client.Client, first fleet
 }
 
 func (f *rolloutFlags) conclude(p fleet.Progress, edges []fleet.Edge) error {
-	skipped := map[string][]string{}
+	skipped, managed := map[string][]string{}, false
 	for _, e := range edges {
-		if why := e.Unmanaged(); why != "" {
+		managed = managed || e.Unmanaged() == ""
+		if why := p.Skips(&e); why != "" {
 			skipped[why] = append(skipped[why], e.ID)
 		}
 	}
@@ -105,7 +106,7 @@ func (f *rolloutFlags) conclude(p fleet.Progress, edges []fleet.Edge) error {
 		return fmt.Errorf("edge %s: %s", p.Stop.Edge, p.Stop.Cause)
 	case p.Pending+p.Failed+p.Withheld > 0, p.State == "taken back":
 		return errors.New("not all connected edges have it; see 'sluice edge rollouts' and 'sluice edge list'")
-	case p.Skipped > 0 && p.Skipped == len(edges) && p.Undoes == "":
+	case p.Skipped > 0 && !managed && p.Undoes == "":
 		return errors.New("none of the edges can take it; they get it once they can")
 	default:
 		return err
@@ -125,8 +126,8 @@ func newEdgeRollouts(s streams) *cobra.Command {
 		Short: "List roll-outs with their progress, or print the file of one",
 		Long: `List the roll-outs, the newest first. With a VERSION or its number, print that roll-out's file.
 
-An edge is pending while it waits for its wave or tests the file. It is skipped if it is too old or does not allow
-overlays. The counts are those of today, so a replaced roll-out has no edge done. 'sluice edge list' shows the version of each edge.`,
+An edge is pending while it waits for its wave or tests the file. It is skipped if it does not allow overlays, or
+if its release lacks a key of the file. The counts are those of today, so a replaced roll-out has no edge done. 'sluice edge list' shows the version of each edge.`,
 		Example: "  sluice edge rollouts -c core.yaml\n  sluice edge rollouts 7 > shops.yaml",
 		Args:    cobra.MaximumNArgs(1),
 	}

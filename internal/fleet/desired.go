@@ -1,6 +1,10 @@
 package fleet
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/sluicemq/sluice/internal/text/keynames"
+)
 
 // The roll-outs say which overlay each id should have. The functions here compare that with what an edge reports. They
 // are pure, so an edge that returns, joins, was restored or has changed its id needs no rule of its own.
@@ -75,4 +79,22 @@ func (all Rollouts) orderFor(edge string, has Config) (Order, *Rollout) {
 		order.Decision = Decision{newest.Version, newest.Time.Unix()}
 	}
 	return order, by
+}
+
+// dueOrder is orderFor, but skips an edge whose release lacks a key of the file. The edge gets it after its upgrade.
+func (all Rollouts) dueOrder(edge string, has Config) (Order, *Rollout) {
+	order, by := all.orderFor(edge, has)
+	if has.lacks(order.Text) != "" {
+		return Order{}, nil
+	}
+	return order, by
+}
+
+// lacks returns the keys of a file that the edge's release does not have, or "".
+func (c Config) lacks(text string) string {
+	if c.Remembers {
+		return ""
+	}
+	_, keys := keynames.CutNewer(text)
+	return keys
 }

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/sluicemq/sluice/internal/observe/metrics"
@@ -12,6 +13,9 @@ const (
 	worstEdges = 20
 	// namedAbsences replaces it for absent edges, so that an alert on one edge works during a wide outage too.
 	namedAbsences = 1000
+	// namedVersions is the number of versions that get a series. The rest count as otherVersions.
+	namedVersions = 20
+	otherVersions = "other"
 )
 
 // A gauge is one reported figure, exported for the whole fleet and for its worst edges.
@@ -47,6 +51,7 @@ func (t *Table) Collect(s metrics.Series) {
 	for _, state := range States() {
 		s.With("state", string(state)).Count("fleet_edges", byState[state], "Edges that this broker knows.")
 	}
+	collectVersions(s, edges)
 	s.Count("fleet_unlisted_requests_total", t.Unlisted(), "Requests of edges that are not listed because the list is full.")
 	putWorst(s, "fleet_edge_silent_seconds", "Time since the last request of the edges that have been quiet longest.", silent)
 	for _, g := range gauges {
@@ -59,6 +64,26 @@ func (t *Table) Collect(s metrics.Series) {
 	collectLosses(s, edges)
 	t.manager.Rollouts().collectStopped(s, edges)
 	collectAbsences(s, edges)
+}
+
+// collectVersions counts the edges by the release that they last reported. Edges choose that text, so only the most
+// common ones get a series.
+func collectVersions(s metrics.Series, edges []Edge) {
+	counts := map[string]int64{}
+	for _, e := range edges {
+		if e.isSummed() && !e.Revoked && e.State != Refused {
+			counts[cmp.Or(e.Version, otherVersions)]++
+		}
+	}
+	versions := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b)) })
+	for _, rare := range versions[min(len(versions), namedVersions):] {
+		edges := counts[rare]
+		delete(counts, rare)
+		counts[otherVersions] += edges
+	}
+	for _, version := range slices.Sorted(maps.Keys(counts)) {
+		s.With("version", version).Count("fleet_version_edges", counts[version], "Edges by the version in their last report; beyond the 20 most common, as `other`.")
+	}
 }
 
 // collectAbsences names the latest absent edges, so that retired ones cannot hide a new outage.

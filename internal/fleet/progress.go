@@ -17,7 +17,7 @@ type Progress struct {
 	Offline  int    `json:"offline"`  // get it on contact
 	Failed   int    `json:"failed"`   // have rejected it or rolled it back
 	Withheld int    `json:"withheld"` // keep another version, because it was stopped, replaced or taken back
-	Skipped  int    `json:"skipped"`  // are too old, or do not allow it
+	Skipped  int    `json:"skipped"`  // are too old for it, or do not allow it
 }
 
 // Progress counts the edges of a roll-out.
@@ -77,7 +77,7 @@ func (p *Progress) counterOf(all Rollouts, e *Edge) *int {
 	_, by := all.orderFor(e.ID, has)
 	awaitsUndo := p.Undoes != "" && (has.Trial == p.Undoes || has.Version == p.Undoes)
 	switch {
-	case e.Unmanaged() != "":
+	case p.Skips(e) != "":
 		return &p.Skipped
 	case has.Version == p.Version, p.Undoes != "" && !awaitsUndo && (has.Version == "" || all.get(has.Version) != nil):
 		return &p.Done
@@ -122,6 +122,8 @@ func (all Rollouts) describe(e *Edge) {
 	case e.Figures == nil, e.Remote != Manage, has.Trial != "", e.ConfigHeld: // the label or another problem says it
 	case chosen.Stop != nil && chosen.Version != has.Version:
 		e.ConfigBehind = fmt.Sprintf("%s, which was stopped at edge %s", chosen.Version, chosen.Stop.Edge)
+	case by != nil && chosen.Skips(e) != "":
+		e.ConfigBehind = fmt.Sprintf("%s, which it gets after an upgrade: %s", chosen.Version, chosen.Skips(e))
 	case by != nil:
 		e.ConfigBehind = cmp.Or(string(chosen.Version), "its own file") + ", which it gets in a wave while it is connected"
 	}
@@ -169,6 +171,17 @@ func (e *Edge) Unmanaged() string {
 		return "not joined with a token"
 	case e.Figures != nil && e.Remote != Manage:
 		return "sidecar.remote is " + string(e.Remote)
+	}
+	return ""
+}
+
+// Skips returns why a roll-out leaves out an edge that it matches, or "".
+func (r *Rollout) Skips(e *Edge) string {
+	if why := e.Unmanaged(); why != "" || e.Figures == nil {
+		return why
+	}
+	if keys := e.Config.lacks(r.Text); keys != "" && (r.Version == "" || e.Config.Version != r.Version) {
+		return "its release lacks " + keys
 	}
 	return ""
 }

@@ -26,7 +26,7 @@ const OverlayFile = "lanes/overlay.json"
 // and an overlay that kills the process is not tried forever.
 type savedOverlay struct {
 	Version  fleet.Version  `json:"version"`
-	Text     string         `json:"text"`
+	Text     string         `json:"text"` // see configs.Config.StoredOverlay
 	Previous fleet.Version  `json:"previous"`
 	Decision fleet.Decision `json:"decision,omitzero"`
 	Base     string         `json:"base,omitempty"` // see configs.Overlay
@@ -51,18 +51,32 @@ func readOverlay(c *configs.Config, storeDir string, fsys segment.FS) (configs.O
 		return configs.Overlay{}, nil
 	}
 	_, err := state.NewFile(cmp.Or(fsys, segment.OS()), filepath.Join(storeDir, OverlayFile), nil).Read(func(data []byte) error { return json.Unmarshal(data, &saved) })
-	overlay := overlayOf(saved.Version, saved.Text)
-	overlay.Base = saved.Base
+	overlay := overlayOf(saved.Version, configs.OverlayAsOrdered(saved.Text))
+	overlay.Base, overlay.Stored = saved.Base, overlay.Text != ""
 	return overlay, err
 }
 
-// saveMissingBase completes an overlay that was saved by a release without bases.
-func (o *Overlays) saveMissingBase() {
-	saved, base := *o.saved.Load(), o.agent.config.Load().OverlayBase()
-	if saved.Base == "" && base != "" {
-		saved.Base = base
-		o.save(saved)
+// upgradeSaved gives an overlay that an earlier release has saved its base, and the text for a step back.
+func (o *Overlays) upgradeSaved() {
+	saved, c := *o.saved.Load(), o.agent.config.Load()
+	next := saved
+	next.Base = cmp.Or(saved.Base, c.OverlayBase())
+	// Only an overlay that is in force as a whole can be rewritten.
+	if o.agent.overlayError.Load() == nil && fleet.Mode(c.Sidecar.Remote) != fleet.Off {
+		next.Text = c.StoredOverlay(saved.Text)
 	}
+	if next != saved {
+		o.save(next)
+	}
+}
+
+// fallbacks returns what applies in place of an overlay that does not fit, the best first. The edge's own streams could
+// drop the backlog that the overlay has allowed. So the last one has none, and each stream drains under its saved policy.
+func fallbacks(overlay configs.Overlay) []configs.Overlay {
+	overlay.StreamsOnly = true
+	noStreams := overlay
+	noStreams.Text = "sidecar.streams: []"
+	return []configs.Overlay{overlay, noStreams}
 }
 
 // Overlaid returns the configuration own, which l has loaded, with the overlay that is saved in storeDir. If the overlay
@@ -78,13 +92,17 @@ func Overlaid(l configs.Loader, own *configs.Config, storeDir string) (c *config
 	if c, reason = l.Load(); reason == nil {
 		return c, nil
 	}
-	l.Overlay.StreamsOnly = true
-	c, _ = l.Load() // the first error is the reason
-	return cmp.Or(c, own), reason
+	for _, fallback := range fallbacks(l.Overlay) {
+		l.Overlay = fallback
+		if c, err := l.Load(); err == nil {
+			return c, reason
+		}
+	}
+	return own, reason
 }
 
 // restoreOverlay puts the saved overlay into force: at the start, and on a slave whose master has saved a new one.
-// If a local edit has made the overlay invalid, it applies only the overlay's streams, and fails if those are invalid too.
+// If a local edit or another release has made the overlay invalid, it applies the first of the fallbacks that fits.
 func (a *Agent) restoreOverlay() error {
 	overlay, err := readOverlay(a.process.Config(), a.storeDir, a.fs)
 	if err != nil {
@@ -96,8 +114,12 @@ func (a *Agent) restoreOverlay() error {
 		return err
 	}
 	a.overlayError.Store(new(err))
-	overlay.StreamsOnly = true
-	_, err = a.process.SetOverlay(reload.OverlayStep{Overlay: overlay})
+	for _, fallback := range fallbacks(overlay) {
+		_, err = a.process.SetOverlay(reload.OverlayStep{Overlay: fallback})
+		if err == nil {
+			break
+		}
+	}
 	return err
 }
 
@@ -123,8 +145,16 @@ func (a *Agent) Problems() []health.Problem {
 		p.Fix = "Add the change to the overlay with 'sluice edge apply' at the core, or undo it and run 'sluice reload'."
 		found = append(found, p)
 	}
+	if mode, _ := a.State(); mode == fleet.Off {
+		return found
+	}
+	for _, omission := range a.config.Load().OverlayOmissions() {
+		p := health.ConfigNotInForce.Problemf(omission.Key, "this release has left out a part of the overlay from the core: %s", omission)
+		p.Fix = "Upgrade the edge again, or apply an overlay without that key with 'sluice edge apply' at the core."
+		found = append(found, p)
+	}
 	err := a.overlayError.Load()
-	if mode, _ := a.State(); err == nil || mode == fleet.Off {
+	if err == nil {
 		return found
 	}
 	p := health.ConfigNotInForce.Problemf(OverlayFile, "the overlay from the core is not in force, except for streams that fit: %v", *err)

@@ -72,7 +72,7 @@ func (o *Overlays) Run(ctx context.Context) {
 	defer saving.Wait()
 	defer func() { _ = o.saver.Flush() }() // the saver logs a failure
 	saving.Go(func() { o.saver.Loop(ctx) })
-	o.saveMissingBase()
+	o.upgradeSaved()
 	var outage outageWatch
 	for {
 		select {
@@ -144,7 +144,8 @@ func (o *Overlays) try(ctx context.Context, order fleet.Order) (failure error) {
 		saved.Attempts--
 		defer wake.Sleep(ctx, fleet.TrialPoll)
 	case err == nil:
-		saved = savedOverlay{Version: order.To, Text: order.Text, Previous: saved.Version, Decision: decision, Base: o.agent.config.Load().OverlayBase()}
+		c := o.agent.config.Load()
+		saved = savedOverlay{Version: order.To, Text: c.StoredOverlay(order.Text), Previous: saved.Version, Decision: decision, Base: c.OverlayBase()}
 		o.agent.overlayError.Store(nil)
 		log.Info("the overlay from the core is in force", "version", order.To)
 	case o.failures[limit] >= limit, saved.Attempts >= maxAttempts:
