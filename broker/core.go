@@ -170,6 +170,7 @@ func (c *core) sharedParts(o *Options, settings settingValues) *parts {
 	return &parts{
 		modes:   c.modes,
 		access:  c.access,
+		clock:   c.spool.Clock(),
 		members: &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, missed: c.missed, seed: maphash.MakeSeed()},
 		info:    &informant{options: *o, spool: c.spool, counters: &c.counters.set, rates: c.rates, booted: time.Now(), settings: settings, clients: c.clients},
 	}

@@ -25,6 +25,10 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 	}
 	resp := handler.Success()
 	resp.AddField(protocol.FieldKeepAlive, "1")
+	if _, asked := req.Fields.Get(fleet.FieldTime); asked {
+		resp.AddField(fleet.FieldTime, "1")
+		resp.Body = fleet.TellTime(p.clock)
+	}
 	if text, asked := req.Fields.Get(fleet.FieldPing); asked {
 		seconds, err := strconv.ParseUint(string(text), 10, 16)
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -40,6 +41,7 @@ type parts struct {
 	lander   *lander // nil in a sidecar
 	settings *operatorSettings
 	pinger   pinger
+	clock    *clock.Clock
 	joins    *commands.Joins
 
 	transactions *transaction.Coordinator

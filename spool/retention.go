@@ -31,6 +31,13 @@ func (s *Spool) SetRetention(r Retention) error {
 // Retain deletes everything that is due without waiting for the next pass. The spool must be running.
 func (s *Spool) Retain(ctx context.Context) error { return s.retention.RunNow(ctx) }
 
+// TimeLeft returns how long it is until a date by the clock of an earlier boot of this host. ok is true only if that boot
+// began at the saved time, and its clock was neither set nor confirmed. Later clocks cannot place its dates, so the time
+// switched off around it does not count.
+func (s *Spool) TimeLeft(boot string, date time.Time) (left time.Duration, ok bool) {
+	return s.retention.Left(boot, date)
+}
+
 // Shortage returns about how many bytes of the oldest messages the cursors must pass to keep appends
 // from being rejected. It is 0 while there is space or the spool can free some itself. Each pass of
 // retention updates it, and so does an append that the limit rejects.

@@ -128,7 +128,7 @@ func (t *timer) release(ctx context.Context, units []timerlog.Unit, now int64) (
 		case t.isDeleted(m.Properties, m.PhysicalOffset):
 			continue
 		case t.recalls.has(&m, u.Due):
-		case t.postpone(&m):
+		case t.postpone(&m, u):
 			t.ready, later[u.Offset] = append(t.ready, m), &t.messages[at-1]
 		case t.ripen(&m, dequeued):
 			t.ready = append(t.ready, m)

@@ -181,6 +181,9 @@ func (l *level) dueOf(m *message.Message, now int64) int64 {
 	if sameBoot && max(since-m.StoreTimestamp, m.StoreTimestamp-since) >= stepMillis {
 		return since + l.wait.Milliseconds()
 	}
+	if later, ok := l.o.resumedDue(m, propertyWaitsSince, due); ok {
+		return later
+	}
 	if m.StoreTimestamp <= now {
 		return due
 	}

@@ -42,6 +42,8 @@ type Options struct {
 	// Marks, which the broker provides, stores the progress with each released message. If it is nil,
 	// a crash repeats the releases of the last second.
 	Marks markStore
+
+	opened time.Time
 }
 
 const (
@@ -84,6 +86,7 @@ func Open(o Options) (*Scheduler, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
+	o.opened = time.Now()
 	s := &Scheduler{o: o}
 	err := o.FS.MkdirAll(filepath.Join(o.Dir, "config"))
 	if err != nil {

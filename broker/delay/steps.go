@@ -60,6 +60,22 @@ func (o *Options) marked(props []byte, name string) (millis int64, ok bool) {
 	return o.Now().Add(time.Until(at)).UnixMilli(), ok
 }
 
+// resumedDue returns the end of a relative delay by the present wall clock, if it began in a boot whose dates that clock
+// cannot place; see spool.Spool.TimeLeft. The named property has its mark, and due is its end by the clock of that boot.
+func (o *Options) resumedDue(m *message.Message, name string, due int64) (millis int64, ok bool) {
+	mark, ok := message.Property(m.Properties, name)
+	if !ok {
+		return 0, false
+	}
+	left, ok := o.Spool.TimeLeft(duetime.MarkedBoot(mark), time.UnixMilli(due))
+	millis = o.Now().Add(left).UnixMilli()
+	// A power cut takes up to an hour from the running time, but no delay lasts longer than if it began at the start.
+	if _, copied := message.Property(m.Properties, propertyRolledFrom); !copied {
+		millis = min(millis, o.Now().Add(-time.Since(o.opened)).UnixMilli()+due-m.StoreTimestamp)
+	}
+	return millis, ok
+}
+
 // firstOut returns the TIMER_OUT_MS with which a waiting message was accepted.
 func firstOut(props []byte) string {
 	out, changed := message.Property(props, propertyFirstOut)
@@ -94,12 +110,22 @@ func (p postponed) marker(marksOf marker) marker {
 }
 
 // postpone gives m a new due time if its delay is not over, and reports whether it has.
-func (t *timer) postpone(m *message.Message) bool {
-	due, ok := t.o.marked(m.Properties, duetime.PropertyNotBefore)
-	if !ok || due <= t.o.Now().UnixMilli()+roundingMillis {
+func (t *timer) postpone(m *message.Message, u timerlog.Unit) bool {
+	due, sameBoot := t.o.marked(m.Properties, duetime.PropertyNotBefore)
+	resumed := false
+	if !sameBoot {
+		due, resumed = t.o.resumedDue(m, duetime.PropertyNotBefore, u.Due)
+	}
+	now := t.o.Now().UnixMilli()
+	if (!sameBoot && !resumed) || due <= now+roundingMillis {
 		return false
 	}
-	m.Properties = retimed(duetime.Unrolled(m.Properties), due)
+	props := duetime.Unrolled(m.Properties)
+	if resumed {
+		props = message.AppendPropertiesWithout(nil, props, duetime.PropertyNotBefore)
+		props = duetime.AppendMark(props, time.Now().Add(time.Duration(due-now)*time.Millisecond))
+	}
+	m.Properties = retimed(props, due)
 	return true
 }
 

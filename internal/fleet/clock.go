@@ -8,7 +8,10 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/clock"
 )
 
-// TellTime returns the body of the response to a report. It is empty if the broker doubts its own clock.
+// FieldTime in a keep-alive asks for the time. A server that knows the field repeats it in its response.
+const FieldTime = "SLUICE_TIME"
+
+// TellTime returns the body of the response to a report, or to FieldTime. It is empty if the broker doubts its own clock.
 func TellTime(c *clock.Clock) []byte {
 	if c.Fault() != (clock.Fault{}) {
 		return nil

@@ -144,7 +144,7 @@ func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *tim
 		m.CopyID = s.o.CopyAt(m.PhysicalOffset)
 	}
 	if s.o.InBroker == "" {
-		b.room = duetime.Pin(b.room, m, s.o.DelayLevels, s.opened)
+		b.room = duetime.Pin(b.room, m, s.o.DelayLevels, duetime.Store{Opened: s.opened, TimeLeft: s.spool.TimeLeft})
 	} else {
 		b.room = stampRelayed(b.room, m, s.o.InBroker)
 		b.room = duetime.Finish(b.room, m, s.o.DelayLevels)

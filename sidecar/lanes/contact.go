@@ -1,14 +1,12 @@
 package lanes
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
@@ -59,13 +57,6 @@ func (c *contact) resumeLocked() {
 		c.news.Store(true)
 	}
 	c.due.Notify()
-}
-
-// shareTime lets the upstream confirm or contradict this host's clock, until the sender is retired.
-func (s *sender) shareTime(c *clock.Clock, upstream string) {
-	if s.Link != nil {
-		context.AfterFunc(s.life, s.Link.ShareTime(c, clock.UpstreamPrefix+upstream))
-	}
 }
 
 // keepContact verifies the upstream and sends edge reports to it, until the sender is retired.

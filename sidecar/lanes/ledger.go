@@ -18,7 +18,7 @@ const (
 
 // A ledger keeps across restarts what a link has used of its daily budgets, and which profile
 // an operator chose. The file never says less than was used, so a power cut costs at most a
-// step of the budget and gives nothing back. A day lasts 24 hours by clock.Age.Apparent. A step of the
+// step of the budget and gives nothing back. A day lasts 24 hours by clock.Age.Longest. A step of the
 // clock can only end one that began in an earlier boot, so it renews the budget at most once.
 type ledger struct {
 	log   *slog.Logger
@@ -83,7 +83,7 @@ func (d *ledger) beginDayLocked(age time.Duration) {
 
 // turnLocked begins a new day when it is time, and returns how old the day is.
 func (d *ledger) turnLocked() time.Duration {
-	age := d.lead + d.watch.Since(0).Apparent
+	age := d.lead + d.watch.Since(0).Longest
 	if age >= day {
 		d.beginDayLocked(age % day)
 	}

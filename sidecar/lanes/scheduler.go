@@ -62,6 +62,7 @@ type sender struct {
 	running bool // guarded by Set.mu
 	charges charges
 	contact contact
+	inquiry timeInquiry
 }
 
 func newSender(given upstream.Sender) *sender {
@@ -84,8 +85,9 @@ func newScheduler(name string, quota *ledger, deliveries *forward.Ledger, log *s
 // keptWorkers is how many goroutines stay for further batches, because a new one must grow its stack.
 const keptWorkers = 4
 
-// run issues permits until ctx ends or the scheduler is retired, and then waits for their batches.
-func (s *scheduler) run(ctx context.Context) {
+// run issues permits until ctx ends or the scheduler is retired, and then waits for their batches. prepare precedes the
+// use of each permit, and its error becomes the result of the batch.
+func (s *scheduler) run(ctx context.Context, prepare func(*transmission) error) {
 	var batches sync.WaitGroup
 	defer batches.Wait()
 	next, workers := make(chan *transmission), 0
@@ -114,6 +116,7 @@ func (s *scheduler) run(ctx context.Context) {
 			workers = min(workers+1, keptWorkers)
 			batches.Go(func() {
 				for ; t != nil; t = <-next {
+					t.unprepared = prepare(t)
 					t.entry.client.use(ctx, t)
 					t.release()
 					if !stays {
@@ -195,7 +198,9 @@ func (s *scheduler) apply(u Upstream) {
 	defer s.mu.Unlock()
 	s.settings.Store(&u)
 	if old := s.sender.Load(); old == nil || old.given != u.Sender {
-		s.sender.Store(newSender(u.Sender))
+		next := newSender(u.Sender)
+		next.shareTime(s.quota.clock, s.name)
+		s.sender.Store(next)
 		if old != nil {
 			s.chargeLinkLocked(old)
 			old.retire()

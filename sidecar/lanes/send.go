@@ -32,8 +32,9 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 	divert := f.divertLocked(t.entry)
 	f.unlock()
 
-	// A trace batch can end without reaching the sender, which then could not hold back the next one.
-	pipelined := t.sender.Pipelined && !t.serial && f.queue.Topic() != message.TopicTrace
+	// A batch that ends without reaching the sender, as one of traces can, must hold back the next one itself.
+	reachesSender := t.unprepared == nil && f.queue.Topic() != message.TopicTrace
+	pipelined := t.sender.Pipelined && !t.serial && reachesSender
 	divert()
 	began := time.Now()
 	pending := f.start(t, b)

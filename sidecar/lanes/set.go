@@ -171,7 +171,6 @@ func (s *Set) Run(ctx context.Context) error {
 		for _, sched := range s.plan.Load().schedulers {
 			if sender := sched.sender.Load(); !sender.running {
 				sender.running = true
-				sender.shareTime(s.spool.Clock(), sched.name)
 				group.Go(func() error { return sender.run(sched.name) })
 				group.Go(func() error { sched.followReroutes(sender); return nil })
 				group.Go(func() error { sched.followLink(sender); return nil })
@@ -179,7 +178,7 @@ func (s *Set) Run(ctx context.Context) error {
 			}
 			if !sched.running {
 				sched.running = true
-				group.Go(func() error { sched.run(ctx); return nil })
+				group.Go(func() error { sched.run(ctx, s.learnTime); return nil })
 			}
 		}
 		more := s.addForwardersLocked()

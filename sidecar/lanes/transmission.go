@@ -55,6 +55,7 @@ type transmission struct {
 	window *forward.Window // replaces the scheduler's, and has the same lock; see independent.go
 
 	corrections timestamps.View
+	unprepared  error // why the batch must not be sent; see scheduler.run
 
 	// Only for a forwarder.
 	span
@@ -243,9 +244,12 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 		}
 	})
 	b.Sending = t.sending
-	if t.sender.Pipelined {
+	switch {
+	case t.unprepared != nil:
+		pending = forward.Result{Err: t.unprepared}
+	case t.sender.Pipelined:
 		pending = t.sender.Start(t.ctx, b)
-	} else {
+	default:
 		pending = t.sendWithin(stallAfter, b)
 	}
 	wire, first := t.sender.Stats().WireBytes, false

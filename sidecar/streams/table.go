@@ -159,7 +159,7 @@ func (t *Table) Follow() {
 func (t *Table) Of(topic string) *Stream { return t.layout.Load().of(topic) }
 
 // Residence returns how long the record at a log offset has been in the spool, with the time off that the clock shows.
-func (t *Table) Residence(logOffset int64) time.Duration { return t.timeline.Age(logOffset).Apparent }
+func (t *Table) Residence(logOffset int64) time.Duration { return t.timeline.Age(logOffset).Longest }
 
 // Floor is the offset below which the messages of q are durably given up.
 func (t *Table) Floor(q *spool.Queue) int64 { return t.ledger.read().floor(q).Offset }

@@ -57,6 +57,9 @@ type Features struct {
 	// Verify returns nil if the upstream is known to work. It may answer from memory. Calls must not overlap with
 	// each other or with reports.
 	Verify func(ctx context.Context, topic string) error
+	// AskTime lets the upstream tell its time to the Link. It is nil unless a server of the kind can do so without
+	// getting a message. It fails only where a batch for the topic would fail too.
+	AskTime func(ctx context.Context, topic string) error
 	// Confirm is for a server that can lose messages without breaking a connection. It fails unless that still has
 	// the acknowledged ones, or their sources have gone back to send them again.
 	Confirm func(ctx context.Context) error
@@ -84,6 +87,8 @@ type Features struct {
 	Reports fleet.Sender
 	// UseAgent lets the upstream manage the edge. It is called before Run, and only for the core that has enrolled it.
 	UseAgent func(fleet.Agent)
+	// Enrolled reports whether UseAgent has been called.
+	Enrolled bool
 	// Denial returns the error with which that core denies the edge a topic, or nil if it does not or cannot be asked.
 	Denial func(ctx context.Context, topic string) error
 	// RelayReplies passes replies to forwarded requests on to the local clients that find returns.

@@ -31,16 +31,21 @@ type delay struct {
 	level    int // 0 unless the delay is a level
 }
 
+// A Store describes the store of a message. The zero value stands for an unknown one.
+type Store struct {
+	Opened   time.Time                                               // since then, only this process has added messages
+	TimeLeft func(boot string, date time.Time) (time.Duration, bool) // see spool.Spool.TimeLeft; may be nil
+}
+
 // Of returns when m may be delivered, by the present wall clock. ok is false if m has no delay or a
 // malformed one. A level has RocketMQ's default duration, unless Pin has replaced it.
 func Of(m *message.Message) (due time.Time, ok bool) {
-	d, ok := read(m, nil, time.Time{})
+	d, ok := read(m, nil, Store{})
 	return d.due, ok
 }
 
 // read returns the delay that a broker prefers: the level, seconds, milliseconds, then the time.
-// opened is as for Pin, or zero.
-func read(m *message.Message, levels message.DelayLevels, opened time.Time) (d delay, ok bool) {
+func read(m *message.Message, levels message.DelayLevels, store Store) (d delay, ok bool) {
 	if !bytes.Contains(m.Properties, []byte("DEL")) { // part of all four names
 		return d, false
 	}
@@ -80,7 +85,7 @@ func read(m *message.Message, levels message.DelayLevels, opened time.Time) (d d
 	}
 	due, sameClock := MarkedEnd(mark)
 	if !sameClock {
-		due = fromOtherClock(m, clamp(at-m.StoreTimestamp, longest), opened)
+		due = store.fromOtherClock(m, clamp(at-m.StoreTimestamp, longest), MarkedBoot(mark))
 	}
 	return delay{due: due, relative: true}, true
 }
@@ -92,15 +97,20 @@ func wasReleased(properties []byte, at int64) bool {
 	return err == nil && released >= at
 }
 
-// fromOtherClock returns the end of a delay that began before a reboot or on another host. The wall clock decides,
-// but it may be far behind, and the delay certainly began before this process opened the store for writing. The
-// start of the host or the process proves nothing, because a slave runs while its master accepts messages.
-func fromOtherClock(m *message.Message, millis int64, opened time.Time) time.Time {
+// fromOtherClock returns the end of a delay that began before a reboot or on another host. Unless TimeLeft knows
+// better, the wall clock decides. That may be far behind, but the delay certainly began before this process opened the store
+// for writing. The start of the host or the process proves nothing, because a slave runs while its master accepts messages.
+func (s Store) fromOtherClock(m *message.Message, millis int64, boot string) time.Time {
 	due, now := fromStoreTime(m, millis), time.Now()
-	if opened.IsZero() {
+	if s.TimeLeft != nil {
+		if left, ok := s.TimeLeft(boot, time.UnixMilli(m.StoreTimestamp+millis)); ok {
+			due = now.Add(left)
+		}
+	}
+	if s.Opened.IsZero() {
 		return due
 	}
-	return earlier(due, now.Add(time.Duration(millis)*time.Millisecond-now.Sub(opened)))
+	return earlier(due, now.Add(time.Duration(millis)*time.Millisecond-now.Sub(s.Opened)))
 }
 
 // LevelIsOver reports whether DELAY in a stored record of a topic only tells consumers the level that
@@ -135,9 +145,8 @@ func earlier(a, b time.Time) time.Time {
 // Pin rewrites the delay of m so that Of and ForBroker need neither the levels nor the wall clock. It
 // removes a delay that is over, except for a producer's own time: a broker judges that by its clock.
 // The new properties are appended to buf, which Pin returns. Without a valid delay m stays unchanged.
-// opened is a time since which only this process has added messages to the store of m.
-func Pin(buf []byte, m *message.Message, levels message.DelayLevels, opened time.Time) []byte {
-	d, ok := read(m, levels, opened)
+func Pin(buf []byte, m *message.Message, levels message.DelayLevels, store Store) []byte {
+	d, ok := read(m, levels, store)
 	if !ok {
 		return buf
 	}
@@ -151,7 +160,7 @@ func Pin(buf []byte, m *message.Message, levels message.DelayLevels, opened time
 
 // Finish is Pin for a message that a broker's timer has already held. Its properties still name the delay, which must not begin again.
 func Finish(buf []byte, m *message.Message, levels message.DelayLevels) []byte {
-	d, ok := read(m, levels, time.Time{})
+	d, ok := read(m, levels, Store{})
 	if !ok {
 		return buf
 	}
@@ -165,7 +174,7 @@ func Finish(buf []byte, m *message.Message, levels message.DelayLevels) []byte {
 // TIMER_DELAY_MS. Of is wrong for the result, so call it first. TIMER_DELIVER_MS stays for consumers,
 // and for brokers that know no TIMER_DELAY_MS; the others prefer the latter.
 func ForBroker(buf []byte, m *message.Message) []byte {
-	d, ok := read(m, nil, time.Time{})
+	d, ok := read(m, nil, Store{})
 	if !ok {
 		return buf
 	}

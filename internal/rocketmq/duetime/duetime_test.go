@@ -22,7 +22,7 @@ func stored(at time.Time, properties string) message.Message {
 // after its store was opened.
 func wantSent(t *testing.T, name string, m message.Message, levels message.DelayLevels, properties string) {
 	t.Helper()
-	Pin(nil, &m, levels, time.Now().Add(-5*time.Second))
+	Pin(nil, &m, levels, Store{Opened: time.Now().Add(-5 * time.Second)})
 	ForBroker(nil, &m)
 	got, want := message.ParseProperties(m.Properties), message.ParseProperties(stored(time.Time{}, properties).Properties)
 	if !maps.Equal(got, want) {
@@ -134,7 +134,7 @@ func FuzzForBroker(f *testing.F) {
 		if _, ok := Of(&m); !ok {
 			return
 		}
-		Pin(nil, &m, nil, time.Now())
+		Pin(nil, &m, nil, Store{Opened: time.Now()})
 		ForBroker(nil, &m)
 		p := message.ParseProperties(m.Properties)
 		if left := p["TIMER_DELAY_MS"]; p["DELAY"]+p["TIMER_DELAY_SEC"]+p[PropertyNotBefore] != "" || left == "0" || strings.HasPrefix(left, "-") {

@@ -32,3 +32,9 @@ func MarkedEnd(value []byte) (end time.Time, ok bool) {
 	now := time.Now()
 	return now.Add(time.Duration(reading) - clock.Uptime(now)), string(boot) == clock.Boot() && err == nil
 }
+
+// MarkedBoot returns the boot in which a value of PropertyNotBefore was written.
+func MarkedBoot(value []byte) string {
+	boot, _, _ := bytes.Cut(value, []byte(":"))
+	return string(boot)
+}

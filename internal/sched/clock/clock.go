@@ -13,6 +13,11 @@ const (
 	minStep = 500 * time.Millisecond
 	// judgeEvery is how long a verdict on the wall clock holds while nothing happens.
 	judgeEvery = 5 * time.Second
+	// SaveInterval is the longest time between two saves of the reading that Restore gets.
+	SaveInterval = time.Hour
+	// resumeWithin is how far after that reading a boot counts as resumed. The host may have saved its own time last, and
+	// has needed some minutes to shut down and to boot.
+	resumeWithin = SaveInterval + 10*time.Minute
 )
 
 // Options replace parts of the host. The zero value is the real host, without a word from its kernel.
@@ -29,7 +34,8 @@ type Clock struct {
 
 	mu         sync.Mutex
 	wall, best Setting
-	told       Setting
+	told, core Setting
+	trusted    map[string]bool // the names of the cores that have enrolled this edge
 	judgedAt   time.Duration
 	references map[string]reference // by name
 	saved      Setting              // no right clock is earlier, unless the saved time was wrong
@@ -42,6 +48,9 @@ type Setting struct {
 	Confirmed bool  `json:"confirmed,omitempty"`
 	// Synchronized says that the time service has confirmed it. Other hosts may have booted with the same wrong time.
 	Synchronized bool `json:"synchronized,omitempty"`
+	// Resumed says that the boot began at the saved time, as a host without a battery clock does, and that the clock has
+	// since been neither set, nor confirmed by a time service or an upstream. It may be behind by any time switched off.
+	Resumed bool `json:"resumed,omitempty"`
 }
 
 // At returns the date of a reading of the monotonic clock.
@@ -73,6 +82,7 @@ type Reading struct {
 	Wall   Setting       `json:"-"`      // of the wall clock; within a process, Zero changes only at a step
 	Best   Setting       `json:"best"`   // the best of this boot; see Setting.Then
 	Told   Setting       `json:"-"`      // of an upstream that has contradicted the wall clock since its last step, or zero
+	Core   Setting       `json:"-"`      // of a trusted upstream that has contradicted a resumed wall clock, or zero; only for timestamps
 }
 
 // BestTime returns Time, unless a better setting is known.
@@ -81,7 +91,7 @@ func (r Reading) BestTime() time.Time { return r.Time.Round(0).Add(r.Best.AheadO
 // New returns a clock that nothing has confirmed.
 func New(o Options) *Clock {
 	o.Boot = cmp.Or(o.Boot, Boot())
-	c := &Clock{o: o, references: map[string]reference{}, judgedAt: -judgeEvery}
+	c := &Clock{o: o, references: map[string]reference{}, trusted: map[string]bool{}, judgedAt: -judgeEvery}
 	c.Read()
 	return c
 }
@@ -109,13 +119,14 @@ func (c *Clock) readLocked() Reading {
 		previous, r = r.Wall, c.sample()
 	}
 	if r.Wall.AheadOf(c.wall).Abs() >= minStep {
+		r.Wall.Resumed = c.wall.Resumed && r.Wall.AheadOf(c.wall).Abs() < Tolerance
 		c.wall, stepped = r.Wall, true
 	}
 	if stepped || r.Uptime-c.judgedAt >= judgeEvery {
 		c.askKernelLocked(r.Uptime)
 		c.judgeLocked(r.Uptime)
 	}
-	r.Wall, r.Best, r.Told = c.wall, c.best, c.told
+	r.Wall, r.Best, r.Told, r.Core = c.wall, c.best, c.told, c.core
 	return r
 }
 
@@ -141,8 +152,10 @@ func (c *Clock) Restore(saved Reading) {
 	r := c.readLocked()
 	if r.continues(saved.Boot, saved.Uptime) {
 		c.best = saved.Best.Then(c.best, r.Uptime)
+		c.wall.Resumed = saved.Best.Resumed && c.wall.AheadOf(saved.Best).Abs() < Tolerance
 	} else {
 		c.saved.Zero = max(c.saved.Zero, saved.Best.At(saved.Uptime-r.Uptime).UnixMilli())
+		c.wall.Resumed = IsSet(r.Time) && c.wall.AheadOf(c.saved) < resumeWithin
 	}
 	c.judgeLocked(r.Uptime)
 }

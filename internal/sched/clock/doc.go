@@ -5,5 +5,5 @@
 //   - A Stopwatch measures across restarts, reboots and fail-overs. Its owner saves its State in its own file.
 //   - A Timeline is a Stopwatch that tells the ages of the records in a log.
 //
-// Only wall clocks can tell how long a host was off, so an Age has two values. What cannot be undone goes by Age.Certain.
+// Only wall clocks can tell how long a host was off, so an Age has several values. What cannot be undone goes by Age.Certain.
 package clock

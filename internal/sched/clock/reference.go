@@ -61,6 +61,21 @@ func (c *Clock) Observe(name string, told time.Time, took time.Duration) {
 	}
 }
 
+// Trust says whether an upstream is the core that has enrolled this edge; see Reading.Core.
+func (c *Clock) Trust(name string, trusted bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.trusted[name] = trusted
+}
+
+// Awaits reports whether the time of an upstream could correct the timestamps of this boot.
+func (c *Clock) Awaits(name string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.readLocked()
+	return !IsSet(r.BestTime()) || (r.Wall.Resumed && r.Core.Zero == 0 && c.trusted[name])
+}
+
 // Forget drops the observation of a host that this node has no more to do with.
 func (c *Clock) Forget(name string) {
 	c.mu.Lock()
@@ -110,6 +125,7 @@ func (c *Clock) askKernelLocked(now time.Duration) {
 func (c *Clock) judgeLocked(now time.Duration) {
 	maps.DeleteFunc(c.references, func(_ string, r reference) bool { return now-r.at > referenceLife })
 	agreeing, synchronized, fault := 0, false, Fault{Unset: !IsSet(c.wall.At(now))}
+	independent := false // a clock agrees that has not lost its power together with this one
 	if ahead := c.wall.AheadOf(c.saved); ahead <= -Tolerance && IsSet(c.saved.At(now)) {
 		fault.Ahead, fault.Of = ahead, savedName
 	}
@@ -118,6 +134,7 @@ func (c *Clock) judgeLocked(now time.Duration) {
 			fault.Ahead, fault.Of = ahead, name
 		} else {
 			agreeing, synchronized = agreeing+1, synchronized || name == kernelName
+			independent = independent || name == kernelName || strings.HasPrefix(name, UpstreamPrefix)
 		}
 	}
 	c.wall.Confirmed = !fault.Unset && (synchronized || agreeing > 0 && 2*agreeing >= len(c.references) && !c.upstreamsObjectLocked())
@@ -125,8 +142,29 @@ func (c *Clock) judgeLocked(now time.Duration) {
 		fault, c.saved = Fault{}, Setting{}
 	}
 	c.wall.Synchronized = c.wall.Confirmed && synchronized
+	if c.wall.Confirmed && independent {
+		c.wall.Resumed = false
+	}
 	c.best, c.fault, c.judgedAt = c.best.Then(c.wall, now), fault, now
 	c.followUpstreamLocked(now)
+	c.followCoreLocked()
+}
+
+// followCoreLocked keeps the time of a core that contradicts a resumed wall clock. That time outlasts an outage.
+func (c *Clock) followCoreLocked() {
+	if !c.wall.Resumed {
+		c.core = Setting{}
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.references)) {
+		if !c.trusted[name] {
+			continue
+		}
+		if told := c.references[name].Setting; told.AheadOf(cmp.Or(c.core, c.wall)).Abs() >= Tolerance {
+			c.core = told
+		}
+		return
+	}
 }
 
 // followUpstreamLocked keeps the time of an upstream that contradicts the wall clock. That time replaces only an

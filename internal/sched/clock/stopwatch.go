@@ -14,7 +14,10 @@ type Age struct {
 	// Certain is the running time, and the time off between boots whose clocks were confirmed.
 	Certain time.Duration
 	// Apparent also has the time off that unconfirmed clocks show. It falls again if the clock steps back.
+	// For a moment in a resumed boot it has none around that boot: no clock tells how much of that time came before it.
 	Apparent time.Duration
+	// Longest is Apparent with all of that time after the resumed boot.
+	Longest time.Duration
 }
 
 // A Stopwatch counts running time. It goes on where it was saved, and within a boot it includes the time between two
@@ -38,6 +41,7 @@ type State struct {
 type Period struct {
 	From time.Duration `json:"from"`
 	Setting
+	Boot string `json:"boot,omitempty"` // earlier releases saved none
 }
 
 // NewStopwatch continues a saved stopwatch, which may come from another host.
@@ -46,7 +50,7 @@ func NewStopwatch(c *Clock, saved State) *Stopwatch {
 	saved.Boots = slices.Clone(saved.Boots[max(len(saved.Boots)-maxBoots+1, 0):])
 	if !r.continues(saved.Boot, saved.Uptime) || len(saved.Boots) == 0 {
 		saved.Running += time.Millisecond // the moment of the save belongs to the earlier boot
-		saved.Boot, saved.Uptime, saved.Boots = r.Boot, r.Uptime, append(saved.Boots, Period{From: saved.Running})
+		saved.Boot, saved.Uptime, saved.Boots = r.Boot, r.Uptime, append(saved.Boots, Period{From: saved.Running, Boot: r.Boot})
 	}
 	return &Stopwatch{clock: c, state: saved}
 }
@@ -55,7 +59,8 @@ func (w *Stopwatch) advanceLocked() *State {
 	r, s := w.clock.Read(), &w.state
 	s.Running, s.Uptime = s.Running+max(r.Uptime-s.Uptime, 0), r.Uptime
 	present := &s.Boots[len(s.Boots)-1]
-	present.Setting = present.Then(Setting{Zero: r.Best.At(s.Uptime - s.Running).UnixMilli(), Confirmed: r.Best.Confirmed}, s.Running)
+	best := Setting{Zero: r.Best.At(s.Uptime - s.Running).UnixMilli(), Confirmed: r.Best.Confirmed, Resumed: r.Best.Resumed}
+	present.Setting = present.Then(best, s.Running)
 	return s
 }
 
@@ -84,15 +89,38 @@ func (w *Stopwatch) Since(then time.Duration) Age {
 	for own > 0 && s.Boots[own].From > then {
 		own--
 	}
-	certain := timeOff(s.Boots, own, func(p Period) bool { return p.Confirmed })
-	apparent := timeOff(s.Boots, own, func(p Period) bool { return IsSet(p.At(p.From)) })
-	running := max(s.Running-then, 0)
-	return Age{running + certain, running + max(certain, apparent)}
+	return s.ageOf(then, own)
 }
 
-// timeOff returns what the dates add to the running time since boots[own], or since the next boot whose clock counts.
-// A boot that is dated after the last one does not count, and none began before an earlier one.
-func timeOff(boots []Period, own int, counts func(Period) bool) time.Duration {
+// ageOf returns the age of a running time in Boots[own].
+func (s *State) ageOf(then time.Duration, own int) Age {
+	confirmed := func(p Period) bool { return p.Confirmed }
+	set := func(p Period) bool { return IsSet(p.At(p.From)) }
+	unambiguous, anyBoot := func(p Period) bool { return !p.Resumed }, func(Period) bool { return true }
+	certain := timeOff(s.Boots, own, confirmed, unambiguous)
+	apparent := max(certain, timeOff(s.Boots, own, set, unambiguous))
+	longest := max(apparent, timeOff(s.Boots, own, set, anyBoot))
+	running := max(s.Running-then, 0)
+	return Age{running + certain, running + apparent, running + longest}
+}
+
+// Left returns how long it is until a date by the clock of an earlier boot, if that boot was resumed. Time off counts as
+// for Age.Apparent.
+func (w *Stopwatch) Left(boot string, date time.Time) (left time.Duration, resumed bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := w.advanceLocked()
+	own := slices.IndexFunc(s.Boots[:len(s.Boots)-1], func(p Period) bool { return p.Boot == boot && p.Resumed })
+	if own < 0 {
+		return 0, false
+	}
+	p := s.Boots[own]
+	return date.Sub(p.At(p.From)) - s.ageOf(p.From, own).Apparent, true
+}
+
+// timeOff returns what the dates add to the running time since boots[own], or since the next boot whose clock counts
+// and that is an origin. A boot that is dated after the last one does not count, and none began before an earlier one.
+func timeOff(boots []Period, own int, counts, isOrigin func(Period) bool) time.Duration {
 	last := len(boots) - 1
 	for last > own && !counts(boots[last]) {
 		last--
@@ -101,7 +129,7 @@ func timeOff(boots []Period, own int, counts func(Period) bool) time.Duration {
 	for i, p := range boots[:last] {
 		if gap := boots[last].AheadOf(p.Setting); counts(p) && gap > -Tolerance {
 			off = min(off, max(gap, 0))
-			if i >= own {
+			if i >= own && isOrigin(p) {
 				return off
 			}
 		}

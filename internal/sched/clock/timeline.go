@@ -103,6 +103,11 @@ func (l *Timeline) Age(offset int64) Age {
 	return Age{}
 }
 
+// Left is Stopwatch.Left.
+func (l *Timeline) Left(boot string, date time.Time) (left time.Duration, resumed bool) {
+	return l.watch.Left(boot, date)
+}
+
 // Before returns the log offset before which all records are old enough.
 func (l *Timeline) Before(old func(Age) bool) (offset int64) {
 	return l.before(func(at time.Duration) bool { return old(l.watch.Since(at)) })

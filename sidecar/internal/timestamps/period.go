@@ -93,6 +93,12 @@ func (p *period) follow(r clock.Reading, revision int64) {
 
 // bestSetting returns the setting that should date the period now.
 func (p *period) bestSetting(r clock.Reading) clock.Setting {
+	if r.Core.Zero != 0 {
+		return r.Core
+	}
+	if r.Wall.Resumed && !p.newest().Resumed && p.newest().Revision > 0 { // an earlier process has heard the core
+		return p.newest().Setting
+	}
 	offered := r.Best
 	// The hosts that have confirmed an earlier setting may have been set too, so they must be heard again first.
 	doubtful := clock.IsSet(r.Time) && !offered.Synchronized && !within(clock.Tolerance, offered, r.Told)

@@ -141,7 +141,7 @@ func (t *Table) follow() (changed bool) {
 // followLocked brings the periods of this boot up to date with the clock, and has a change saved.
 func (t *Table) followLocked() (changed bool) {
 	r := t.spool.Clock().Read()
-	if r.Wall == t.followed.Wall && r.Best == t.followed.Best && r.Told == t.followed.Told {
+	if r.Wall == t.followed.Wall && r.Best == t.followed.Best && r.Told == t.followed.Told && r.Core == t.followed.Core {
 		return false
 	}
 	periods, next := slices.Clone(t.content.Periods), t.content.Revision+1

@@ -46,6 +46,11 @@ func (m *Manager) storeExpiry(within time.Duration) expiry {
 // Age returns the least time for which the record at a log offset has been in the store.
 func (m *Manager) Age(logOffset int64) time.Duration { return m.ages.timeline.Age(logOffset).Certain }
 
+// Left is clock.Stopwatch.Left for the boots of this store's host.
+func (m *Manager) Left(boot string, date time.Time) (left time.Duration, resumed bool) {
+	return m.ages.timeline.Left(boot, date)
+}
+
 // NoteEnd starts the age of the records that have been appended or forwarded since the last pass.
 func (m *Manager) NoteEnd() {
 	m.ages.timeline.State(m.log.End())

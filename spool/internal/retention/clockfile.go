@@ -14,7 +14,7 @@ const (
 	clockFileName = "clock.json"
 	// While records age, the pause between two saves is half of the run so far, within these bounds. So even short
 	// runs that end in a power cut add up.
-	minSavePause, maxSavePause = time.Second, time.Hour
+	minSavePause, maxSavePause = time.Second, clock.SaveInterval
 	// promptSavePause applies after a failure, and while messages are being hidden.
 	promptSavePause = time.Minute
 )
@@ -93,11 +93,12 @@ func (f *ClockFile) resume(logEnd int64, keepUnread bool, backlog backlogState) 
 // settingChanged reports whether the clock has been set or confirmed since the last save.
 func (f *ClockFile) settingChanged() bool {
 	now, saved := f.dir.Clock.Read(), f.saved.Last.Best
-	return clock.IsSet(now.BestTime()) && (now.Best.Confirmed != saved.Confirmed || now.Best.AheadOf(saved).Abs() >= time.Second)
+	judgedAnew := now.Best.Confirmed != saved.Confirmed || now.Best.Resumed != saved.Resumed
+	return clock.IsSet(now.BestTime()) && (judgedAnew || now.Best.AheadOf(saved).Abs() >= time.Second)
 }
 
 // due reports whether a save is worth its writes. aging says that the log has records that can expire.
-func (f *ClockFile) due(logEnd int64, aging bool) bool {
+func (f *ClockFile) due(aging bool) bool {
 	pause := time.Since(f.tried)
 	switch {
 	case f.failed:
@@ -109,7 +110,7 @@ func (f *ClockFile) due(logEnd int64, aging bool) bool {
 	case aging:
 		return pause >= min(max(f.tried.Sub(f.openedAt)/2, minSavePause), maxSavePause)
 	}
-	return logEnd > f.savedEnd && pause >= maxSavePause
+	return pause >= maxSavePause // also while idle, so that the next boot can tell whether it begins at the saved time
 }
 
 func (f *ClockFile) save(logEnd int64, backlog backlogState) {
@@ -143,7 +144,7 @@ func (m *Manager) SaveClock() {
 func (m *Manager) saveClockIfDue() {
 	end := m.log.End()
 	aging := m.log.Begin() < m.segments.Last().Base() || m.o.TopicMaxAge != nil && end > 0
-	if m.log.Failure() == nil && m.ages.due(end, aging) { // a broken store may have lost its directory
+	if m.log.Failure() == nil && m.ages.due(aging) { // a broken store may have lost its directory
 		m.SaveClock()
 	}
 }

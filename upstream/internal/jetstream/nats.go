@@ -259,7 +259,7 @@ func (s *Driver) Reset(r forward.Remedy) {
 func (s *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: s.Destination(), Pipelined: true, BatchLimit: s.batchLimit, UseLedger: s.UseLedger, Link: s.link, Probe: s.Probe, Verify: s.Verify,
-		Downlinks: fetcher{up: s, share: s.Share},
+		AskTime: s.askTime, Downlinks: fetcher{up: s, share: s.Share},
 	}
 }
 

@@ -18,12 +18,7 @@ func (s *Driver) Dial(ctx context.Context) (*nats.Conn, error) {
 // Verify returns nil if the sender is connected and its stream is not known to be missing. It sends nothing, but
 // waits for the outcome of the first connection.
 func (s *Driver) Verify(ctx context.Context, _ string) error {
-	select {
-	case <-s.tried:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	c, err := s.connected()
+	c, err := s.connectedAfterFirstTry(ctx)
 	if err != nil || !c.missing.Load() {
 		return err
 	}
@@ -31,6 +26,24 @@ func (s *Driver) Verify(ctx context.Context, _ string) error {
 		return *failure
 	}
 	return fmt.Errorf("stream %s does not exist", s.o.Stream)
+}
+
+func (s *Driver) connectedAfterFirstTry(ctx context.Context) (*natsConn, error) {
+	select {
+	case <-s.tried:
+		return s.connected()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// askTime is forward.Features.AskTime. The description of a stream has the server's time.
+func (s *Driver) askTime(ctx context.Context, _ string) error {
+	c, err := s.connectedAfterFirstTry(ctx)
+	if err == nil {
+		_, _ = s.describe(ctx, c) // a user may publish without the right to it
+	}
+	return err
 }
 
 // Probe tells whether a server lets the sender in.

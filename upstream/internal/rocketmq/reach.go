@@ -7,9 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -48,6 +50,34 @@ func (s *Driver) Verify(ctx context.Context, topic string) error {
 	}
 	r.verified = err == nil
 	return err
+}
+
+// askTime is forward.Features.AskTime. Apache's brokers and earlier releases respond without a time.
+func (s *Driver) askTime(ctx context.Context, topic string) error {
+	masters, err := s.findMasters(ctx, topic)
+	for _, addr := range masters {
+		err = s.conn(addr).askTime(ctx)
+		if err == nil {
+			break
+		}
+	}
+	return err
+}
+
+func (c *brokerConn) askTime(ctx context.Context) error {
+	if err := c.keep(ctx); err != nil { // first, so that the time of connecting does not blur the response
+		return err
+	}
+	req, began := c.heartbeatRequest(), time.Now()
+	req.AddField(fleet.FieldTime, "?")
+	resp, err := c.s.client.Call(ctx, c.addr, req)
+	if err != nil {
+		return fmt.Errorf("broker %s: %w", c.addr, err)
+	}
+	if _, told := resp.Fields.Get(fleet.FieldTime); told {
+		c.s.link.NoteTime(fleet.ToldTime(resp.Body), time.Since(began))
+	}
+	return nil
 }
 
 // logIn makes a request that needs credentials and no permission, and leaves the broker with a session.

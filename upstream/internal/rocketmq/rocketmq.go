@@ -166,9 +166,9 @@ func (s *Driver) Serve(ctx context.Context) error {
 func (s *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: s.Destination(), Pipelined: true, UseLedger: s.UseLedger, Link: s.link,
-		Probe: s.Probe, Verify: s.Verify, Queues: s.Queues, CanDelay: s.CanDelay, Rerouted: s.Rerouted, Tally: s.Tally,
+		Probe: s.Probe, Verify: s.Verify, AskTime: s.askTime, Queues: s.Queues, CanDelay: s.CanDelay, Rerouted: s.Rerouted, Tally: s.Tally,
 		Rate: s.rate.Load, Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
-		UseAgent: func(a fleet.Agent) { s.agent = a }, Denial: s.denial, Downlinks: NewFetcher(s),
+		UseAgent: func(a fleet.Agent) { s.agent = a }, Enrolled: s.agent != nil, Denial: s.denial, Downlinks: NewFetcher(s),
 	}
 }
 
