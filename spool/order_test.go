@@ -2,6 +2,9 @@ package spool
 
 import (
 	"errors"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -110,6 +113,39 @@ func TestDeferredDeletionKeepsEveryMessage(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPassDuringTheEndOfADeferralKeepsUnreadMessages(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		e := newEdge(t, 16, true)
+		e.forward("commands", 3)
+		allow := e.s.DeferDeletion()
+		e.wait(100 * time.Hour)
+
+		var opened atomic.Bool // the consumer
+		e.s.KeepFor(func() []Unread {
+			if !opened.Load() {
+				return nil
+			}
+			return []Unread{{Topic: "commands"}}
+		})
+		var starting sync.WaitGroup
+		e.s.HoldBy(func(int64) error { // the pass has chosen its segments by now
+			if !opened.Swap(true) {
+				starting.Go(allow)
+				for range 1000 { // synctest.Wait would hang if allow waits for the pass's mutex
+					runtime.Gosched()
+				}
+			}
+			return nil
+		})
+		e.retain()
+		starting.Wait()
+		e.retain()
+		if !opened.Load() || e.oldest("commands") > 0 {
+			t.Errorf("the consumer is open: %v; its queue begins at %d", opened.Load(), e.oldest("commands"))
+		}
+	})
 }
 
 func TestFewUnreadMessagesOutlastEverything(t *testing.T) {

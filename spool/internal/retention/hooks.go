@@ -39,7 +39,10 @@ func (m *Manager) AddHook(hook Hook) {
 func (m *Manager) DeferDeletion() (allow func()) {
 	m.Pause(func() { m.deferred.Store(true) })
 	return func() {
-		m.deferred.Store(false)
+		m.Pause(func() { // a running pass must not delete by what it has found during the deferral
+			m.updateNeeds()
+			m.deferred.Store(false)
+		})
 		m.dir.SpaceCheck.Notify()
 	}
 }
