@@ -250,6 +250,33 @@ func startOnFaultFS(t *testing.T) (*engine, *faultfs.FS) {
 	return e, disk
 }
 
+func TestRetryOfAPopIsStillUnreadAfterAPowerCut(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e, disk := startOnFaultFS(t)
+		e.sendTags(0, "a")
+		e.pop(popHeader("t", 1, 5*time.Second, 0))
+		time.Sleep(3 * time.Second)
+		stalled := make(chan struct{})
+		defer close(stalled)
+		disk.SetHook(func(op faultfs.Op) *faultfs.Fault {
+			if strings.Contains(op.Name, missedFile) {
+				<-stalled
+			}
+			return nil
+		})
+		time.Sleep(10 * time.Second)
+		synctest.Wait()
+		e.wantMax("%RETRY%g_t", 0, 1)
+		dir := t.TempDir()
+		noError(t, disk.Crash(rand.New(rand.NewPCG(1, 2)), dir))
+
+		unread := start(t, dir, keepAMinute).broker.Unread(func(string) bool { return false })
+		if !slices.Contains(unread, spool.Unread{Topic: "t"}) && !slices.Contains(unread, spool.Unread{Topic: "%RETRY%g_t"}) {
+			t.Errorf("neither the message nor its retry is among %+v", unread)
+		}
+	})
+}
+
 func TestPopThatPassesMessagesDuringTheirDeletionIsReported(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e, disk := startOnFaultFS(t)

@@ -31,6 +31,7 @@ const (
 //
 //	popped, not acknowledged     popInFlight.json names them: they come again in time
 //	stored in the retry topic    both: the group may get them twice
+//	subscription saved           the same, and a sidecar's retention keeps the retry
 //	popInFlight.json saved       the retry topic alone
 func (s *Service) revive(ctx context.Context) error {
 	b := &revival{Service: s, gone: map[*check]int64{}}
@@ -111,13 +112,15 @@ func (b *revival) flush(ctx context.Context) {
 	}
 }
 
-// noteMissed subscribes groups to the retries that have been stored, and reports the messages that were gone.
+// noteMissed durably subscribes groups to the retries that have been stored, and reports the messages that were gone.
+// A group has no offset in a new retry topic, so only the subscription tells a start that the retries are unread.
 func (b *revival) noteMissed() {
 	for i := range b.messages {
 		if topic := b.messages[i].Topic; strings.HasPrefix(topic, message.RetryPrefix) {
 			b.Missed.Subscribe(topic, b.groups[i])
 		}
 	}
+	b.Missed.Flush()
 	for c, n := range b.gone {
 		b.Missed.Subscribe(c.lane.topic, c.lane.group).AddUnacknowledged(n)
 	}

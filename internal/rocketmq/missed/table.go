@@ -141,6 +141,14 @@ func (t *Table) Subscribe(topic, group string) *Subscription {
 	return s
 }
 
+// Flush returns once the subscriptions that have begun are durable, or their save has failed. Run repeats a failed save.
+// Flush needs no Run, and does nothing if t is nil.
+func (t *Table) Flush() {
+	if t != nil {
+		_ = t.saver.Flush() // it logs a failure
+	}
+}
+
 // tracks reports whether a topic and a group exist, and belong to applications.
 func (t *Table) tracks(k key) bool {
 	const (
