@@ -143,7 +143,7 @@ func TestYAMLForms(t *testing.T) {
 		{"broker.store.dir: a\nbroker: {store: {index: no}}", "broker.store.dir", "a"},
 		{"sidecar.upstreams.core.kind: NATS\nsidecar.upstreams: {core: {stream: S, url: [nats://a, nats://b]}}", "sidecar.upstreams.core.url", "nats://a,nats://b"},
 	})
-	checkForms(t, "a.yaml", []form{{"", "broker.namesrv", "[[::1]:1 b:2]"}}, "SLUICE_BROKER_NAMESRV=[::1]:1;b:2")
+	checkForms(t, "a.yaml", []form{{"{}", "broker.namesrv", "[[::1]:1 b:2]"}}, "SLUICE_BROKER_NAMESRV=[::1]:1;b:2")
 }
 
 func TestYAMLErrorsNameLineAndCause(t *testing.T) {
@@ -203,7 +203,7 @@ func TestEncodings(t *testing.T) {
 func TestBrokerConfForms(t *testing.T) {
 	checkForms(t, "a.conf", []form{
 		{"brokerName=a\nbrokerName b \nsendMessageThreadPoolNums 4\naclEnable=False", "broker.name", "b"},
-		{"", "broker.namesrv", "[a:1 b:2]"},
+		{"# defaults", "broker.namesrv", "[a:1 b:2]"},
 		{`namesrvAddr=c\:3`, "broker.namesrv", "[c:3]"},
 		{"brokerIP1=fd00::1\nlistenPort=${N}", "broker.advertise", "[fd00::1]:7"},
 		{"fileReservedTime=${N}", "broker.store.max_age", "7h"},
@@ -216,7 +216,7 @@ func TestBrokerConfForms(t *testing.T) {
 		{`initAuthenticationUser={"username":"u","password":"a\"b"}`, "access.admin.password", `a"b`},
 		{"initAuthenticationUser=${LOGIN}", "access.admin.password", "${N}"},
 	}, "NAMESRV_ADDR=a:1;b:2")
-	checkForms(t, "a.yaml", []form{{"", "broker.namesrv", "[127.0.0.1:9876]"}}, "NAMESRV_ADDR=a:1")
+	checkForms(t, "a.yaml", []form{{"{}", "broker.namesrv", "[127.0.0.1:9876]"}}, "NAMESRV_ADDR=a:1")
 	checkErrors(t, "a.conf", map[string]string{
 		"roles: [sidecar]":                         ".yaml",
 		`{"roles": ["sidecar"]}`:                   ".yaml",
@@ -250,7 +250,6 @@ func TestWarnings(t *testing.T) {
 		{"a.yaml", soleUpstream("url: nats://a, stream: S, subject: '{edge_id}.{topic}'"), "subject: has braces that are sent"},
 		{"a.yaml", soleUpstream("url: mqtt://a, topic: 'a/{{ topic }}'"), "topic: has braces that are sent"},
 		{"a.yaml", "broker.namesrv: hub:1\nroles: sidecar", "broker: has no effect, because roles does not include broker"},
-		{"a.yaml", "\n", "is empty"},
 		{"a.yaml", admin("${file:" + write(t, "x\n  \n") + "}"), ""},
 		{"a.yaml", admin("${file:" + write(t, "x \n") + "}"), "white space"},
 		{"a.yaml", "access.admin: {user: u, password_file: " + write(t, "x \n") + "}", "white space"},
@@ -299,4 +298,20 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("escaped text expands to %q, %v", got, err)
 		}
 	})
+}
+
+func TestEmptyFileNeedsRolesFromElsewhere(t *testing.T) {
+	for _, file := range [][2]string{{"a.yaml", ""}, {"a.yaml", "\ufeff \r\n"}, {"a.yaml", "# Written by sluice join.\n---\n"}, {"a.conf", "\n"}} {
+		name, text := file[0], []byte(file[1])
+		if _, err := (Loader{File: name, Set: []string{"data=d"}}).Parse(text); err == nil || !strings.Contains(err.Error(), name+": the file is empty") {
+			t.Errorf("%q: %v", text, err)
+		}
+		for _, l := range []Loader{{File: name, Set: []string{"roles=sidecar"}}, {File: name, Environ: []string{"SLUICE_ROLES=sidecar"}}} {
+			c, err := l.Parse(text)
+			must(t, err)
+			if !strings.Contains(strings.Join(c.Notes(), "\n"), "is empty") {
+				t.Errorf("%q: the notes are %q", text, c.Notes())
+			}
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 )
 
 // An edge stores its overlay so that earlier releases start with it after a step back. All of them read the same field.
@@ -22,6 +23,14 @@ const commandsKey = "sidecar.commands"
 
 // StoredOverlay returns the text to store for the configuration's overlay, whose text is given. OverlayAsOrdered reverses it.
 func (c *Config) StoredOverlay(text string) string {
+	rewritten := c.withoutCommandsKey(text)
+	if rewritten == text && !strings.HasPrefix(text, originalMark) {
+		return text
+	}
+	return originalMark + strconv.QuoteToASCII(text) + "\n" + rewritten
+}
+
+func (c *Config) withoutCommandsKey(text string) string {
 	root, _ := parseYAML(text)
 	if root == nil || c.own == nil || c.own.given(commandsKey) { // the edge's own file needs the next release anyway
 		return text
@@ -33,12 +42,13 @@ func (c *Config) StoredOverlay(text string) string {
 	for _, e := range edits {
 		removeKey(root, e.key)
 	}
+	quotePlaceholders(root)
 	root.Content = append(root.Content, c.commandDownlinkKeys()...)
 	rewritten, err := yaml.Marshal(root)
 	if err != nil || (Overlay{Text: string(rewritten)}).Check() != nil {
 		return text
 	}
-	return originalMark + strconv.QuoteToASCII(text) + "\n" + string(rewritten)
+	return string(rewritten)
 }
 
 // OverlayAsOrdered returns the overlay in a result of StoredOverlay.
@@ -71,5 +81,15 @@ func removeKey(y, key *yaml.Node) {
 	}
 	for _, child := range y.Content {
 		removeKey(child, key)
+	}
+}
+
+// quotePlaceholders turns each bare {edge} below y into a text, because YAML would write it as a mapping.
+func quotePlaceholders(y *yaml.Node) {
+	if isEdgePlaceholder(y) {
+		y.Kind, y.Tag, y.Style, y.Value, y.Content = yaml.ScalarNode, "", yaml.DoubleQuotedStyle, identity.Placeholder, nil
+	}
+	for _, child := range y.Content {
+		quotePlaceholders(child)
 	}
 }

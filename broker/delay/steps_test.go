@@ -125,3 +125,42 @@ func TestDurationFromAClockAheadBeginsAgain(t *testing.T) {
 		wantAfter(10*time.Second, "core", "edge", "absolute")
 	})
 }
+
+func TestTimeOffAroundAResumedBootEndsNoDuration(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, func(t *testing.T) {
+		const weekend, level = 62 * time.Hour, 14 // ten minutes
+		var h hostclock.Host
+		onHost := func(o *Options, so *spool.Options) { o.Now, o.Monotonic, so.Clock = h.Now, true, h.Boot() }
+		h.Set(-weekend)
+		s := start(t, t.TempDir(), onHost)
+		reboot := func() {
+			s.stop()
+			s = start(t, s.dir, onHost)
+		}
+		wantAfter := func(wait time.Duration, want ...string) {
+			t.Helper()
+			time.Sleep(wait)
+			if got := slices.Sorted(slices.Values(bodies(s.came()))); !slices.Equal(got, want) {
+				t.Fatalf("came %q, want %q", got, want)
+			}
+		}
+		reboot()
+		mark, out := s.o.Spool.Clock().Read().Boot+":1", outOf(h.Now().Add(10*time.Minute).UnixMilli(), false)
+		timed, leveled, absolute := mail("timer"), mail("level"), mail("absolute")
+		fixture.Must(t, readdress(&timed, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, out),
+			readdress(&absolute, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, out),
+			readdress(&leveled, message.TopicSchedule, level-1, message.PropertyDelay, level))
+		timed.SetProperty(duetime.PropertyNotBefore, mark)
+		leveled.SetProperty(propertyWaitsSince, mark)
+		s.send(timed, leveled, absolute)
+		wantAfter(3 * time.Minute)
+		reboot()
+		wantAfter(time.Minute)
+		h.Synchronize()
+		wantAfter(time.Minute, "absolute")
+		reboot()
+		wantAfter(5*time.Minute-time.Second, "absolute")
+		wantAfter(2*time.Second, "absolute", "level", "timer")
+	})
+}

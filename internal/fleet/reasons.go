@@ -59,7 +59,7 @@ var reasons = []Problem{
 	{"messages-lost", Failing, "Has a damaged store", "Check the edge's disk, then run 'sluice status dismiss --edge ID'."},
 	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status --edge ID' says whether they can be replayed."},
 	{"downlink-gap", Failing, "May have missed commands", "'sluice status --edge ID' says why. Send again what it still needs, then run 'sluice status dismiss --edge ID'."},
-	{"messages-missed", Failing, "Deleted messages that a local consumer had not read", "'sluice status --edge ID' names the consumer group. Send again what it still needs, then run 'sluice status dismiss --edge ID'."},
+	{"messages-missed", Failing, "Deleted messages that a local consumer had not read", "'sluice status --edge ID' names the consumer group or the topic. Send again what is still needed, then run 'sluice status dismiss --edge ID'."},
 	{codeDenied, Failing, "Has no right to", "Grant it with 'sluice edge update'."},
 	{"store-replaced", Failing, "Began with an empty store on a known host", "Check that its data disk is mounted. If the old store is gone, run 'sluice status dismiss --edge ID'."},
 	{"store-hidden", Failing, "Has run without its data disk, and may have left messages in another store", "Let the store beneath the mount point drain, then run 'sluice status dismiss --edge ID'."},

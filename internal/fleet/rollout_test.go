@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 func numbered(n int) Version {
@@ -157,6 +158,31 @@ func TestAStopCountsUntilTheRolloutIsReplacedOrTakenBack(t *testing.T) {
 	} {
 		if got := c.all.stoppedFor("shop-1"); got != c.want {
 			t.Errorf("%s: got %+v", name, got)
+		}
+	}
+}
+
+func TestRolloutSkipsAnEdgeUntilItsReleaseHasTheKeys(t *testing.T) {
+	r := applied(1, "*")
+	r.Text = "sidecar.commands: true\n" + keynames.NewerComment([]string{"sidecar.commands"})
+	all := Rollouts{r}
+	edge := func(has Config) Edge {
+		return Edge{ID: "shop-1", Connected: true, Rights: new(Rights), Figures: &Figures{Remote: Manage, Config: has}}
+	}
+	for _, tt := range []struct {
+		edge           Edge
+		counts, behind string
+		due            bool
+	}{
+		{edge(Config{}), "0 done, 1 skipped", "its release lacks sidecar.commands", false},
+		{edge(Config{Remembers: true}), "0 done, 1 pending", "in a wave", true},
+		{edge(Config{Version: r.Version}), "1 done", "", false}, // it has stepped back
+	} {
+		e := tt.edge
+		all.describe(&e)
+		_, by := all.dueOrder(e.ID, e.Config)
+		if counts := all.Progress(r, []Edge{e}).Counts(); counts != tt.counts || (by != nil) != tt.due || !strings.Contains(e.ConfigBehind, tt.behind) {
+			t.Errorf("with %+v: %s, by %v, behind %q", e.Config, counts, by, e.ConfigBehind)
 		}
 	}
 }

@@ -224,6 +224,19 @@ func TestMetricsNameOnlyTheWorstEdges(t *testing.T) {
 	}
 }
 
+func TestMetricsCountEdgesByTheMostCommonVersions(t *testing.T) {
+	table := Open(options(t.TempDir()))
+	for i := range 30 {
+		mustReport(t, table, Report{Edge: fmt.Sprint("e", i), Figures: Figures{Version: fmt.Sprint("0.0.", min(i, 24))}}, site)
+	}
+	text := scrape(t, table)
+	for _, line := range []string{`sluice_fleet_version_edges{version="0.0.24"} 6`, `sluice_fleet_version_edges{version="other"} 5`} {
+		if !strings.Contains(text, line+"\n") {
+			t.Errorf("no %s in\n%s", line, text)
+		}
+	}
+}
+
 func TestMergeTakesTheLatestOfEachBroker(t *testing.T) {
 	got := Merge(
 		[]Edge{{ID: "a", State: Quiet, Silent: time.Hour, Figures: &Figures{Backlog: 9}, ReportAge: time.Hour, LossAge: time.Hour}, {ID: "c", State: Quiet}},

@@ -206,3 +206,30 @@ func TestPowerCutLosesNoSuspendedMessage(t *testing.T) {
 		}
 	})
 }
+
+func TestTTLLeavesOutTheTimeOffAroundAResumedBoot(t *testing.T) {
+	for _, crash := range []bool{false, true} {
+		u := with(Policy{TTL: 24 * time.Hour})
+		disk := onFaultFS(t, &u)
+		onHost(t, u, func(t *testing.T, s *site, host *hostclock.Host) {
+			s.put("t", 2, 1)
+			s = s.reboot(host, 0) // a weekend later
+			s.put("t", 1, 1)
+			pass(2 * roundEvery)
+			s.put("t", 2, 1)
+			if crash {
+				image := filepath.Join(t.TempDir(), "image")
+				must(t, disk.Crash(rand.New(rand.NewPCG(1, 1)), image))
+				s.stop()
+				u = with(Policy{TTL: 24 * time.Hour})
+				u.store.Dir, u.store.Clock = image, host.Boot()
+				s = start(t, u)
+			} else {
+				s = s.reboot(host, 0)
+			}
+			host.Set(weekend)
+			pass(clockWait + 2*roundEvery)
+			s.wantGaps("t 0-2 expired core")
+		})
+	}
+}

@@ -2,7 +2,9 @@ package edgerole
 
 import (
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,8 +12,10 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 const goodOverlay = "sidecar: {upstreams: {core: {rate: 1MiB}}, streams: [{name: new, topics: [t]}]}"
@@ -301,4 +305,32 @@ func TestOverlayOutlastsRestartsAndReloadsWithoutTheCore(t *testing.T) {
 		wantText(t, s.roll(fleet.Rollout{Undoes: "1"}), "done")
 		wantText(t, string(s.after(time.Second).Status), "ok")
 	})
+}
+
+// The saved text stands for that of a later release.
+func TestNoSavedOverlayStopsAStartOrCostsTheBacklog(t *testing.T) {
+	fixture.Slow(t)
+	for text, want := range map[string]struct{ problem, rate string }{
+		"sidecar: {later: true, upstreams: {core: {rate: 1MiB}}, streams: [{name: s, topics: [denied], later: 1}]}": {"has left out a part of the overlay", "1MiB"},
+		"sidecar.streams: [{name: s, topics: [denied], weight: 5000}]":                                              {"the overlay from the core is not in force", "0"},
+	} {
+		fixture.Bubble(t, func(t *testing.T) {
+			const own = "sidecar.streams=[{name: s, topics: [denied], ttl: 5s}]"
+			s := startManaged(t, own)
+			wantText(t, s.roll(fleet.Rollout{Text: "sidecar.streams: [{name: s, topics: [denied]}]"}), "done")
+			s.send("denied", "waits")
+			s.Stop()
+			file := state.NewFile(segment.OS(), filepath.Join(s.dir, "sidecar", "lanes", "overlay.json"), slog.New(slog.DiscardHandler))
+			saved, err := state.LoadValue[struct{ Version, Text string }](file)
+			saved.Text = text
+			fixture.Must(t, err, file.Save(state.JSON(saved)))
+			s.run(own)
+			report := s.after(time.Minute)
+			wantText(t, strings.Join(report.Problems, "\n"), want.problem)
+			s.wantRate(want.rate)
+			if left := report.Remaining().Total; left != 1 {
+				t.Errorf("%d messages are left", left)
+			}
+		})
+	}
 }

@@ -14,7 +14,7 @@
 //
 // Stored data keeps working: the current binary continues the stores of each released binary without
 // loss or duplicates. Edges and cores can be upgraded in either order, and the replicas of a group
-// one at a time.
+// one at a time. The newest release also continues the stores of the current binary.
 //
 // releases_test.go lists the releases. The configuration files in testdata/<release> apply to that
 // release and all later ones.

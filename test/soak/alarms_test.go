@@ -73,7 +73,7 @@ var alarms = map[string]cause{
 	replacedCode:      refused,
 	clockWrongCode:    wrongClock,
 	clocksDifferCode:  wrongClock,
-	timestampsCode:    steppedClock,
+	timestampsCode:    steppedClock | wrongClock, // an edge that has just booted believes its core
 
 	"command-unclaimed": revoking,
 }

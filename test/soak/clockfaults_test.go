@@ -17,6 +17,7 @@ var clockFaults = []fault{
 	{"clock of the shutdown", restartable, 1, bootAt((*host).date)},
 	{"clock ahead in an election", core, 1, electBesideWrongClock},
 	{"night", core | everywhere, 2, passNight},
+	{"night without a link", single | everywhere, 2, passNightWithoutLink},
 }
 
 // clockSteps range from one that only exceeds the delays to one that exceeds the stores' max_age.
@@ -82,7 +83,7 @@ func electBesideWrongClock(st step) {
 // passNight switches all hosts off, except the steady edge, and advances every clock by some hours. In the morning, the
 // edges boot before the core. Their hosts, and one of the core, may have lost the time.
 func passNight(st step) {
-	length := (8*time.Hour + upTo(st.rng, 6*time.Hour)).Truncate(time.Second)
+	length := lengthOfNight(st)
 	plant := st.edgeOf(single).hosts[0]
 	edges := append([]*host{plant}, st.edgeOf(pair).hosts...)
 	waiver := st.waiveDelays() // all delays end in the night, which the ledger's time leaves out
@@ -114,6 +115,10 @@ func passNight(st step) {
 		h.setClock(0)
 	}
 	waiver.Close(time.Now())
+}
+
+func lengthOfNight(st step) time.Duration {
+	return (8*time.Hour + upTo(st.rng, 6*time.Hour)).Truncate(time.Second)
 }
 
 func (s *soak) edgeOf(k kind) *site {

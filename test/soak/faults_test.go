@@ -28,6 +28,7 @@ var faults = []fault{
 	{"dead host", core, 1, loseHost},
 	{"database crash", core, 1, crashDatabase},
 	{"long absence", single | pair, 1, outlastRetention},
+	{"waiting command", single | everywhere, 1, outlastMaxAge},
 
 	{"uplink cut", anyEdge, 1, spoilUplink(netns.Quality{Loss: 1})},
 	{"lossy uplink", anyEdge, 1, spoilUplink(netns.Quality{Loss: 0.2, Delay: 100 * time.Millisecond})},

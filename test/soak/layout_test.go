@@ -21,7 +21,10 @@ const (
 
 	readings = "readings"
 	commands = "commands"
-	bulk     = "bulk" // has no consumer
+	bulk     = "bulk"   // has no consumer
+	probes   = "probes" // see unattended_test.go
+
+	probeGroup = "probing"
 )
 
 // The stores are small, so that retention deletes throughout. All timeouts have their defaults.
@@ -50,7 +53,7 @@ sidecar:
   default_queues: 2
   store: {segment: 128KiB, max_bytes: 2MiB}
   doors: {rocketmq: {listen: "{ip}:9800"}, http: {listen: "{ip}:9801"}}
-  streams: [{name: default, retain_for: [` + consumerGroup + `]}]
+  streams: [{name: default, retain_for: [` + consumerGroup + `]}, {name: probes, topics: [probes, bulk], ttl: 6h}]
   upstreams: {core: {kind: rocketmq, token: "${file:{token}}", timeout: {reloaded}}}
   downlinks: {commands: {upstream: core, from: commands, tags: "all || {site}"}}
 `
@@ -103,7 +106,7 @@ func (s *soak) startCore() {
 	s.must(err)
 	start(s.core.hosts...)
 	s.core.awaitInSync()
-	for _, topic := range []string{readings, commands, bulk} {
+	for _, topic := range []string{readings, commands, bulk, probes} {
 		s.await("the topic "+topic, func() error { return first.command("topic", "create", topic, "--queues", "2") })
 	}
 	password, err := os.ReadFile(s.path("admin.secret"))

@@ -2,11 +2,7 @@
 
 package soak
 
-import (
-	"time"
-
-	"github.com/sluicemq/sluice/client"
-)
+import "time"
 
 // crash kills a process and starts it at once, as a service manager does.
 func crash(st step) {
@@ -94,10 +90,7 @@ func (at *site) sendBulk() {
 	at.filling.Lock()
 	defer at.filling.Unlock()
 	for range 10 {
-		at.await("a send to the core", func() error {
-			_, err := at.producer.Send(at.ctx, client.NewMessage(bulk, make([]byte, 15<<10)))
-			return err
-		})
+		at.awaitSend(bulk, make([]byte, 15<<10))
 	}
 	at.sleep(pollInterval)
 	at.await("the core's consumer", at.consumer.catchUp)

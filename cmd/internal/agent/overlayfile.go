@@ -63,7 +63,7 @@ func (o *Overlays) upgradeSaved() {
 	next.Base = cmp.Or(saved.Base, c.OverlayBase())
 	// Only an overlay that is in force as a whole can be rewritten.
 	if o.agent.overlayError.Load() == nil && fleet.Mode(c.Sidecar.Remote) != fleet.Off {
-		next.Text = c.StoredOverlay(saved.Text)
+		next.Text = c.StoredOverlay(configs.OverlayAsOrdered(saved.Text))
 	}
 	if next != saved {
 		o.save(next)

@@ -60,6 +60,10 @@ var (
 var ConfigNotInForce = Kind{Code: "config-not-in-force", Severity: Degraded,
 	Fix: "Correct or restore the file, and run 'sluice reload'."}
 
+// MessagesMissed is reported for messages that were deleted before their consumer had them.
+var MessagesMissed = Kind{Code: "messages-missed", Severity: Degraded, Leftover: true,
+	Fix: "Send them again if they are needed, and raise the store's limits or delete the group if it is unused; then run 'sluice status dismiss'."}
+
 // ErrReported is joined to an error whose cause has its own problem, so that no other part reports it again.
 var ErrReported = errors.New("see the status")
 

@@ -142,3 +142,19 @@ func FuzzForBroker(f *testing.F) {
 		}
 	})
 }
+
+func TestDelayFromAResumedBootKeepsWhatIsLeft(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		const weekend = 62 * time.Hour
+		store := Store{Opened: time.Now(), TimeLeft: func(boot string, date time.Time) (time.Duration, bool) {
+			return time.Until(date) + weekend - time.Minute, boot == "resumed"
+		}}
+		for boot, want := range map[string]time.Duration{"resumed": 59 * time.Minute, "other": 0} {
+			m := stored(time.Now().Add(-weekend), at(time.Hour-weekend)+" "+PropertyNotBefore+"="+boot+":1")
+			Pin(nil, &m, nil, store)
+			if due, delayed := Of(&m); delayed != (want > 0) || (delayed && time.Until(due) != want) {
+				t.Errorf("%s: due at %v, want in %v", boot, due, want)
+			}
+		}
+	})
+}

@@ -9,9 +9,6 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
-var messagesMissed = health.Kind{Code: "messages-missed", Severity: health.Degraded, Leftover: true,
-	Fix: "Send them again if they are needed, and raise the store's limits or delete the group if it is unused; then run 'sluice status dismiss'."}
-
 const maxListed = 100 // reports; one more problem sums up the others
 
 // A report is a copy of a subscription's count, which the status reads without a pass over all subscriptions.
@@ -95,13 +92,13 @@ func (t *Table) Problems() []health.Problem {
 		case i >= maxListed:
 			unlisted += r.messages
 		case r.inexact:
-			found.Addf(messagesMissed, r.group, "group %s may have missed %d "+gone+"; that includes any that its filter would have skipped", r.group, r.messages, r.topic)
+			found.Addf(health.MessagesMissed, r.group, "group %s may have missed %d "+gone+"; that includes any that its filter would have skipped", r.group, r.messages, r.topic)
 		default:
-			found.Addf(messagesMissed, r.group, "group %s has missed %d "+gone, r.group, r.messages, r.topic)
+			found.Addf(health.MessagesMissed, r.group, "group %s has missed %d "+gone, r.group, r.messages, r.topic)
 		}
 	}
 	if unlisted > 0 {
-		found.Addf(messagesMissed, "", "%d more subscriptions have missed up to %d messages; the log names their groups and topics", len(all)-maxListed, unlisted)
+		found.Addf(health.MessagesMissed, "", "%d more subscriptions have missed up to %d messages; the log names their groups and topics", len(all)-maxListed, unlisted)
 	}
 	return found
 }

@@ -32,14 +32,15 @@ type Options struct {
 type Clock struct {
 	o Options
 
-	mu         sync.Mutex
-	wall, best Setting
-	told, core Setting
-	trusted    map[string]bool // the names of the cores that have enrolled this edge
-	judgedAt   time.Duration
-	references map[string]reference // by name
-	saved      Setting              // no right clock is earlier, unless the saved time was wrong
-	fault      Fault
+	mu           sync.Mutex
+	wall, best   Setting
+	told, core   Setting
+	trusted      map[string]bool // the names of the cores that have enrolled this edge
+	judgedAt     time.Duration
+	references   map[string]reference // by name
+	saved        Setting              // no right clock is earlier, unless the saved time was wrong
+	fault        Fault
+	afterResumed bool // the boot before this one has ended as a resumed one
 }
 
 // A Setting maps a monotonic clock to dates. The wall clock keeps one from a step to the next.
@@ -156,6 +157,7 @@ func (c *Clock) Restore(saved Reading) {
 	} else {
 		c.saved.Zero = max(c.saved.Zero, saved.Best.At(saved.Uptime-r.Uptime).UnixMilli())
 		c.wall.Resumed = IsSet(r.Time) && c.wall.AheadOf(c.saved) < resumeWithin
+		c.afterResumed = saved.Best.Resumed
 	}
 	c.judgeLocked(r.Uptime)
 }

@@ -165,7 +165,7 @@ func TestRestartWithinABootGoesByTheMonotonicClock(t *testing.T) {
 		saved := clock.NewStopwatch(h.Boot(), clock.State{}).State()
 		time.Sleep(time.Hour)
 		h.Set(9 * day)
-		if got := clock.NewStopwatch(h.Restart(), saved).Since(saved.Running); got != (clock.Age{Certain: time.Hour, Apparent: time.Hour}) {
+		if got := clock.NewStopwatch(h.Restart(), saved).Since(saved.Running); got != (clock.Age{Certain: time.Hour, Apparent: time.Hour, Longest: time.Hour}) {
 			t.Errorf("got %+v", got)
 		}
 	})

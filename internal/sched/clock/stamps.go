@@ -30,7 +30,9 @@ func (s TimelineState) WithStamps(c *Clock, stamps []Stamp) TimelineState {
 	r := c.Read()
 	if !r.continues(s.Boot, s.Uptime) {
 		// Nothing shows what the clock did after the save, so these stamps count as boots that are not confirmed.
-		resumed := s.Boots[len(s.Boots)-1].Resumed
+		c.mu.Lock()
+		resumed := s.Boots[len(s.Boots)-1].Resumed || c.afterResumed // that boot may have ended before its first save
+		c.mu.Unlock()
 		for _, stamp := range slices.Compact([]Stamp{stamps[0], stamps[len(stamps)-1]}) {
 			s.Running += time.Millisecond
 			s.Boots = append(s.Boots, Period{From: s.Running, Setting: Setting{Zero: stamp.Time.Add(-s.Running).UnixMilli(), Resumed: resumed}})

@@ -98,7 +98,7 @@ func (f *ClockFile) settingChanged() bool {
 }
 
 // due reports whether a save is worth its writes. aging says that the log has records that can expire.
-func (f *ClockFile) due(aging bool) bool {
+func (f *ClockFile) due(logEnd int64, aging bool) bool {
 	pause := time.Since(f.tried)
 	switch {
 	case f.failed:
@@ -110,7 +110,7 @@ func (f *ClockFile) due(aging bool) bool {
 	case aging:
 		return pause >= min(max(f.tried.Sub(f.openedAt)/2, minSavePause), maxSavePause)
 	}
-	return pause >= maxSavePause // also while idle, so that the next boot can tell whether it begins at the saved time
+	return logEnd > 0 && pause >= maxSavePause // also while idle, so that the next boot can tell whether it begins at the saved time
 }
 
 func (f *ClockFile) save(logEnd int64, backlog backlogState) {
@@ -144,7 +144,7 @@ func (m *Manager) SaveClock() {
 func (m *Manager) saveClockIfDue() {
 	end := m.log.End()
 	aging := m.log.Begin() < m.segments.Last().Base() || m.o.TopicMaxAge != nil && end > 0
-	if m.log.Failure() == nil && m.ages.due(aging) { // a broken store may have lost its directory
+	if m.log.Failure() == nil && m.ages.due(end, aging) { // a broken store may have lost its directory
 		m.SaveClock()
 	}
 }

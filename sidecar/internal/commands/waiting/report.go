@@ -7,9 +7,6 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
-var commandsMissed = health.Kind{Code: "messages-missed", Severity: health.Degraded, Leftover: true,
-	Fix: "Start their consumer, and send them again if they are needed; then run 'sluice status dismiss'."}
-
 func (t *Table) countMissedLocked(name string, commands int64) {
 	known := t.topics[name]
 	if known.Missed == 0 {
@@ -27,7 +24,9 @@ func (t *Table) Problems() []health.Problem {
 	var found health.List
 	for _, name := range slices.Sorted(maps.Keys(t.topics)) {
 		if missed := t.topicLocked(name).Missed; missed > 0 {
-			found.Addf(commandsMissed, name, "up to %d commands in %s were missed: they were deleted before a consumer had them", missed, name)
+			p := health.MessagesMissed.Problemf(name, "up to %d commands in %s were missed: they were deleted before a consumer had them", missed, name)
+			p.Fix = "Start their consumer, and send them again if they are needed; then run 'sluice status dismiss'."
+			found = append(found, p)
 		}
 	}
 	return found

@@ -1,0 +1,161 @@
+package sidecar
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sidecar/downlink"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/waiting"
+	"github.com/sluicemq/sluice/upstream"
+)
+
+// A commandedEdge stores its commands in the topic orders, and deletes what it need not keep after a minute.
+type commandedEdge struct {
+	*instance
+	commander
+	t      *testing.T
+	dir    string
+	change func(*setup) // may be nil
+}
+
+func withCommandedEdge(t *testing.T, test func(*testing.T, *commandedEdge)) {
+	fixture.Slow(t)
+	withCommanders(t, func(t *testing.T, c commander) {
+		c.sub.To = "orders"
+		test(t, &commandedEdge{commander: c, t: t, dir: t.TempDir()})
+	})
+}
+
+// restart runs a pass of retention before anything else has had a turn.
+func (e *commandedEdge) restart() {
+	if e.instance != nil {
+		e.stop()
+	}
+	e.instance = start(e.t, e.dir, map[string]upstream.Sender{"core": e.sender()}, func(s *setup) {
+		s.Spool.SegmentBytes, s.Spool.MaxMessageBytes, s.Spool.MaxAge = 64<<10, 32<<10, time.Minute
+		s.Downlinks, s.DefaultQueues, s.Lanes[0].Topics = downlink.Settings{"d": e.sub}, 1, []string{"orders"}
+		if e.change != nil {
+			e.change(s)
+		}
+	})
+	fixture.Must(e.t, e.spool.Retain(e.t.Context()))
+}
+
+func (e *commandedEdge) fetch(bodies ...string) {
+	for _, body := range bodies {
+		e.publish(body, "")
+	}
+	e.restart()
+	await(e.t, "the commands", func() bool { return e.downlink().Stored == int64(len(bodies)) })
+}
+
+// wantOldest lets the store's max_age end for all present messages, and checks the offset of the oldest command.
+func (e *commandedEdge) wantOldest(want int64) {
+	e.t.Helper()
+	for range 6 {
+		e.must("readings", strings.Repeat("x", 15<<10))
+	}
+	time.Sleep(3 * time.Minute)
+	if got := e.spool.Queue("orders", 0).Min(); got != want || e.reports("messages-missed", "orders") {
+		e.t.Fatalf("the commands begin at %d, want %d; the problems are %v", got, want, e.sidecar.Status().Problems)
+	}
+}
+
+func (e *commandedEdge) consume(commands int64) {
+	for offset := int64(0); offset < commands; offset += 25 {
+		e.request(protocol.PullMessage, &protocol.PullMessageRequest{
+			ConsumerGroup: []byte("g"), Topic: []byte("orders"), QueueOffset: offset, MaxMsgNums: 25, SysFlag: protocol.PullSubscription, Subscription: []byte("*"),
+		}, nil)
+	}
+	e.request(protocol.UpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: "g", Topic: "orders", CommitOffset: commands}, nil)
+}
+
+func TestCommandsWaitThroughRestartsWhateverTheirNumber(t *testing.T) {
+	withCommandedEdge(t, func(t *testing.T, e *commandedEdge) {
+		e.fetch(numbered("c", 2500)...)
+		e.wantOldest(0)
+		for range 3 {
+			e.restart()
+		}
+		e.wantOldest(0)
+		e.consume(2500)
+		e.wantOldest(2500)
+	})
+}
+
+func TestCommandsWaitWithoutTheirSavedStateAndTheirDownlink(t *testing.T) {
+	withCommandedEdge(t, func(t *testing.T, e *commandedEdge) {
+		e.fetch("open", "close")
+		e.wantOldest(0)
+		e.stop()
+		for _, name := range []string{waiting.Path, tracking.Path} { // as a release without them leaves the store
+			for _, path := range sure(filepath.Glob(filepath.Join(e.dir, name+"*"))) {
+				fixture.Must(t, os.Remove(path))
+			}
+		}
+		e.restart()
+		e.wantOldest(0)
+		e.change = func(s *setup) { s.Downlinks = nil }
+		e.restart()
+		e.wantOldest(0)
+		e.events("?from=first", "").want("open", "close")
+		e.restart()
+		e.wantOldest(2)
+		e.restart()
+		time.Sleep(time.Second)
+		if e.sidecar.waiting.Has("orders") {
+			t.Error("a topic without a downlink or a command is still reviewed")
+		}
+	})
+}
+
+func TestOnlyCommandsWaitInTheirTopic(t *testing.T) {
+	withCommandedEdge(t, func(_ *testing.T, e *commandedEdge) {
+		e.publish("soon over", "30s")
+		e.restart()
+		time.Sleep(time.Second)
+		e.must("orders", "from a local producer")
+		e.wantOldest(2)
+	})
+}
+
+func TestARouteConsumesWhatIsNotFromTheTopicOfCommands(t *testing.T) {
+	withCommandedEdge(t, func(_ *testing.T, e *commandedEdge) {
+		e.change = func(s *setup) {
+			other := s.Upstreams["core"]
+			other.Name, other.Sender = "other", newScript(nil)
+			s.Upstreams["other"], s.Lanes[0].Upstream = other, "other"
+		}
+		e.fetch("open")
+		e.wantOldest(map[string]int64{"commands": 0, "sluice.commands": 1}[e.sub.From])
+	})
+}
+
+func TestCommandsThatMustGoAreReportedUntilDismissed(t *testing.T) {
+	withCommandedEdge(t, func(t *testing.T, e *commandedEdge) {
+		e.change = func(s *setup) { s.Spool.MaxBytes = 512 << 10 }
+		e.fetch("first")
+		for range 60 {
+			e.publish(strings.Repeat("x", 15<<10), "")
+			time.Sleep(time.Second)
+		}
+		e.restart()
+		want := fmt.Sprintf("up to %d commands in orders were missed", e.spool.Queue("orders", 0).Min())
+		time.Sleep(time.Second)
+		if got := fmt.Sprint(e.sidecar.Status().Problems); !strings.Contains(got, want) {
+			t.Fatalf("the problems are %s, want %q", got, want)
+		}
+		sure(e.sidecar.waiting.DismissProblems("orders"))
+		e.restart()
+		if e.reports("messages-missed", "orders") {
+			t.Error("the report is back")
+		}
+	})
+}
