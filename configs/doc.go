@@ -59,7 +59,8 @@
 //
 // Dotted keys, anchors and merge keys work; tags do not. Top-level keys that start with `x-` are ignored, so they can
 // hold anchors. A file has one document, apart from empty ones. The output of `sluice config show` is a valid file once
-// you replace its masked secrets.
+// you replace its masked secrets. A file with nothing but comments is an error, unless a variable or `--set` gives the
+// roles; for the defaults, write `{}`.
 //
 //	x-store: &store {max_age: 7d, min_free: 2Gi}
 //	broker.store: *store

@@ -98,3 +98,18 @@ func FuzzStoredOverlay(f *testing.F) {
 		}
 	})
 }
+
+// TestOverlayHasNoKeyThatReleasesCouldLackUnnoticed fails when an overlay gains a key. Roll-outs must then skip the edges
+// without it, and earlier releases must start with the stored text; see keynames.Newer.
+func TestOverlayHasNoKeyThatReleasesCouldLackUnnoticed(t *testing.T) {
+	const known = 73
+	var keys []string
+	for _, d := range allDeclarations() {
+		if d.overlay {
+			keys = append(keys, d.path)
+		}
+	}
+	if len(keys) != known {
+		t.Errorf("an overlay can set %d keys, want %d: %q", len(keys), known, keys)
+	}
+}

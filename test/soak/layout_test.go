@@ -53,7 +53,7 @@ sidecar:
   default_queues: 2
   store: {segment: 128KiB, max_bytes: 2MiB}
   doors: {rocketmq: {listen: "{ip}:9800"}, http: {listen: "{ip}:9801"}}
-  streams: [{name: default, retain_for: [` + consumerGroup + `]}, {name: probes, topics: [probes, bulk], ttl: 6h}]
+  streams: [{name: probes, topics: [probes, bulk], ttl: 6h}, {name: default, retain_for: [` + consumerGroup + `]}]
   upstreams: {core: {kind: rocketmq, token: "${file:{token}}", timeout: {reloaded}}}
   downlinks: {commands: {upstream: core, from: commands, tags: "all || {site}"}}
 `
