@@ -74,10 +74,11 @@ func (p *Progress) counterOf(all Rollouts, e *Edge) *int {
 	if e.Figures != nil {
 		has = e.Config
 	}
-	_, by := all.orderFor(e.ID, has)
+	order, by := all.orderFor(e.ID, has)
+	goesBackToNewerKeys := e.Figures != nil && by == p.Rollout && has.lacks(order.Text) != ""
 	awaitsUndo := p.Undoes != "" && (has.Trial == p.Undoes || has.Version == p.Undoes)
 	switch {
-	case p.Skips(e) != "":
+	case p.Skips(e) != "", goesBackToNewerKeys:
 		return &p.Skipped
 	case has.Version == p.Version, p.Undoes != "" && !awaitsUndo && (has.Version == "" || all.get(has.Version) != nil):
 		return &p.Done
@@ -122,8 +123,8 @@ func (all Rollouts) describe(e *Edge) {
 	case e.Figures == nil, e.Remote != Manage, has.Trial != "", e.ConfigHeld: // the label or another problem says it
 	case chosen.Stop != nil && chosen.Version != has.Version:
 		e.ConfigBehind = fmt.Sprintf("%s, which was stopped at edge %s", chosen.Version, chosen.Stop.Edge)
-	case by != nil && chosen.Skips(e) != "":
-		e.ConfigBehind = fmt.Sprintf("%s, which it gets after an upgrade: %s", chosen.Version, chosen.Skips(e))
+	case by != nil && has.lacks(chosen.Text) != "":
+		e.ConfigBehind = fmt.Sprintf("%s, which it gets after an upgrade, because its release lacks %s", chosen.Version, has.lacks(chosen.Text))
 	case by != nil:
 		e.ConfigBehind = cmp.Or(string(chosen.Version), "its own file") + ", which it gets in a wave while it is connected"
 	}

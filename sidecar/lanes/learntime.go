@@ -59,7 +59,7 @@ func (s *Set) learnTime(t *transmission) error {
 func (s *Set) inquire(own *sender, topic string) (err error) {
 	began := time.Now()
 	switch {
-	case len(s.awaitedSenders()) == 0:
+	case len(s.awaitedUpstreams()) == 0:
 		return nil
 	case own.AskTime != nil:
 		err = own.AskTime(own.life, topic)
@@ -73,23 +73,29 @@ func (s *Set) inquire(own *sender, topic string) (err error) {
 	defer cancel()
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	for _, other := range s.awaitedSenders() {
-		if other == own || other.inquiry.done.Load() {
-			continue
+	for _, sched := range s.awaitedUpstreams() {
+		other, topics := sched.sender.Load(), s.reportTopics(sched)
+		if other != own && !other.inquiry.done.Load() && len(topics) > 0 {
+			asking.Go(func() { other.askTimeUntil(ctx, topics[0]) })
 		}
-		asking.Go(func() {
-			for other.AskTime(ctx, topic) != nil && wake.Sleep(ctx, othersWait/4) {
-			}
-		})
 	}
 	return nil
 }
 
-// awaitedSenders returns those whose upstreams can tell a time that would correct this host's timestamps.
-func (s *Set) awaitedSenders() (all []*sender) {
+// askTimeUntil repeats AskTime until that succeeds or ctx ends, because the sender may be about to reconnect.
+func (s *sender) askTimeUntil(ctx context.Context, topic string) {
+	for s.AskTime != nil && s.AskTime(ctx, topic) != nil {
+		if !wake.Sleep(ctx, othersWait/4) {
+			return
+		}
+	}
+}
+
+// awaitedUpstreams returns those that can tell a time which would correct this host's timestamps.
+func (s *Set) awaitedUpstreams() (all []*scheduler) {
 	for _, sched := range s.plan.Load().schedulers {
-		if sender := sched.sender.Load(); sender.AskTime != nil && s.spool.Clock().Awaits(clock.UpstreamPrefix+sched.name) {
-			all = append(all, sender)
+		if sched.sender.Load().AskTime != nil && s.spool.Clock().Awaits(clock.UpstreamPrefix+sched.name) {
+			all = append(all, sched)
 		}
 	}
 	return all
