@@ -1,18 +1,24 @@
 package sidecar
 
 import (
+	"encoding/json"
 	"fmt"
+	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/waiting"
+	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream"
 )
 
@@ -157,5 +163,37 @@ func TestCommandsThatMustGoAreReportedUntilDismissed(t *testing.T) {
 		if e.reports("messages-missed", "orders") {
 			t.Error("the report is back")
 		}
+	})
+}
+
+func TestNoPowerCutReleasesAWaitingCommand(t *testing.T) {
+	withCommandedEdge(t, func(t *testing.T, e *commandedEdge) {
+		rng := rand.New(rand.NewPCG(1, 2))
+		for range 10 {
+			disk, left := sure(faultfs.New(e.dir)), filepath.Join(t.TempDir(), "left")
+			e.change = func(s *setup) { s.Spool.FS, s.FS = disk, disk }
+			e.publish("open", "")
+			e.restart()
+			e.must("readings", strings.Repeat("x", 30<<10))
+			time.Sleep(time.Duration(rng.IntN(90)) * time.Second)
+			fixture.Must(t, disk.Crash(rng, left))
+			e.stop()
+			e.dir, e.change = left, nil
+		}
+		e.restart()
+		e.wantOldest(0)
+	})
+}
+
+// A power cut under flush: async can take consumed commands from the log, and leave the file that has passed them.
+func TestSavedOffsetBeyondTheLogReleasesNoNewCommand(t *testing.T) {
+	withCommandedEdge(t, func(t *testing.T, e *commandedEdge) {
+		e.fetch("open")
+		e.stop()
+		const ahead = `{"topics": {"orders": {"queues": {"0": {"offset": 5, "read_to": 5}}}}}`
+		file := state.NewFile(segment.OS(), filepath.Join(e.dir, waiting.Path), slog.New(slog.DiscardHandler))
+		fixture.Must(t, file.Save(state.JSON(json.RawMessage(ahead))))
+		e.fetch("close")
+		e.wantOldest(1)
 	})
 }

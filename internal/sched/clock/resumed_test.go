@@ -57,7 +57,7 @@ func TestOnlyAResumedBootTakesTheTimeOfItsOwnCore(t *testing.T) {
 			c.Observe(core, time.Now(), 0)
 			time.Sleep(2 * day) // without the core
 			r := c.Read()
-			if believed := r.Core.At(r.Uptime).Sub(time.Now()).Abs() < time.Second; believed != want || awaited != want || c.Awaits(core) {
+			if believed := time.Until(r.Core.At(r.Uptime)).Abs() < time.Second; believed != want || awaited != want || c.Awaits(core) {
 				t.Errorf("%s: awaited %t, and then %+v", name, awaited, r)
 			}
 			if !r.BestTime().Equal(h.Now()) {
