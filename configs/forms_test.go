@@ -301,7 +301,7 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestEmptyFileNeedsRolesFromElsewhere(t *testing.T) {
-	for _, file := range [][2]string{{"a.yaml", ""}, {"a.yaml", "\ufeff \r\n"}, {"a.yaml", "# Written by sluice join.\n---\n"}, {"a.conf", "\n"}} {
+	for _, file := range [][2]string{{"a.yaml", ""}, {"a.yaml", "\ufeff \r\n"}, {"a.yaml", "# Written by sluice join.\n---\n"}, {"a.yaml", "null\n"}, {"a.conf", "\n"}} {
 		name, text := file[0], []byte(file[1])
 		if _, err := (Loader{File: name, Set: []string{"data=d"}}).Parse(text); err == nil || !strings.Contains(err.Error(), name+": the file is empty") {
 			t.Errorf("%q: %v", text, err)

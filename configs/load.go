@@ -107,16 +107,13 @@ func (l Loader) fileLayers(file []byte) (*layers, error) {
 	return b, b.yaml(file, at)
 }
 
-// isEmpty reports whether a file is blank, or is YAML with nothing but comments.
+// isEmpty reports whether a file is blank, or is YAML without a document.
 func isEmpty(text string, brokerConf bool) bool {
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		isFiller := line == "---" || strings.HasPrefix(line, "#")
-		if line != "" && (brokerConf || !isFiller) {
-			return false
-		}
+	if brokerConf {
+		return strings.TrimSpace(text) == ""
 	}
-	return true
+	root, syntax := parseYAML(text)
+	return root == nil && syntax == nil
 }
 
 // emptyFileText is the problem of a file that a failed write may have emptied. The default roles would make an edge its own core.

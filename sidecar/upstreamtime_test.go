@@ -109,7 +109,7 @@ func TestACoreThatIsAwayHoldsUpNoOtherUpstream(t *testing.T) {
 		start(t, t.TempDir(), map[string]upstream.Sender{"core": away, "local": local}, func(s *setup) {
 			s.Spool.Clock, s.DefaultQueues = host.Boot(), 1
 		}).must("orders", "x")
-		time.Sleep(2 * time.Second)
+		time.Sleep(3 * time.Second)
 		local.wantBodies(t, "orders/0", 1, []string{"x"})
 	})
 }

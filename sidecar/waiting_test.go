@@ -153,7 +153,7 @@ func TestCommandsThatMustGoAreReportedUntilDismissed(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		e.restart()
-		want := fmt.Sprintf("up to %d commands in orders were missed", e.spool.Queue("orders", 0).Min())
+		want := fmt.Sprintf("may have missed up to %d", e.spool.Queue("orders", 0).Min())
 		time.Sleep(time.Second)
 		if got := fmt.Sprint(e.sidecar.Status().Problems); !strings.Contains(got, want) {
 			t.Fatalf("the problems are %s, want %q", got, want)

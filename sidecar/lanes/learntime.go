@@ -16,9 +16,11 @@ import (
 // this host's clock, a sender's first batch is read only after the sender has connected, and the upstreams were asked.
 
 const (
-	// The other upstreams get othersWait, and othersFactor times as long as the sender needed to connect.
-	othersWait   = time.Second
-	othersFactor = 10
+	// Another upstream has connectWithin to accept a connection, and tellWithin to tell its time. A login through a
+	// gateway takes about ten round trips.
+	connectWithin = 2 * time.Second
+	tellWithin    = 15 * time.Second
+	askAgainAfter = 250 * time.Millisecond
 )
 
 // timeInquiry is what a sender has done to learn the time.
@@ -57,7 +59,6 @@ func (s *Set) learnTime(t *transmission) error {
 
 // inquire connects a sender, and then asks the upstreams that could correct the clock. It fails only if own does.
 func (s *Set) inquire(own *sender, topic string) (err error) {
-	began := time.Now()
 	switch {
 	case len(s.awaitedUpstreams()) == 0:
 		return nil
@@ -69,23 +70,33 @@ func (s *Set) inquire(own *sender, topic string) (err error) {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(own.life, othersWait+othersFactor*time.Since(began))
-	defer cancel()
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	for _, sched := range s.awaitedUpstreams() {
 		other, topics := sched.sender.Load(), s.reportTopics(sched)
 		if other != own && !other.inquiry.done.Load() && len(topics) > 0 {
-			asking.Go(func() { other.askTimeUntil(ctx, topics[0]) })
+			asking.Go(func() { other.askTimeBriefly(own.life, topics[0]) })
 		}
 	}
 	return nil
 }
 
-// askTimeUntil repeats AskTime until that succeeds or ctx ends, because the sender may be about to reconnect.
-func (s *sender) askTimeUntil(ctx context.Context, topic string) {
-	for s.AskTime != nil && s.AskTime(ctx, topic) != nil {
-		if !wake.Sleep(ctx, othersWait/4) {
+// askTimeBriefly repeats AskTime at first, because the sender may be about to reconnect. After that it waits only for an
+// attempt that has reached a server.
+func (s *sender) askTimeBriefly(ctx context.Context, topic string) {
+	if s.AskTime == nil { // a reload has just replaced it
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, tellWithin)
+	defer cancel()
+	unreachable := time.AfterFunc(connectWithin, func() {
+		if !s.Link.Connected() {
+			cancel()
+		}
+	})
+	defer unreachable.Stop()
+	for began := time.Now(); s.AskTime(ctx, topic) != nil && time.Since(began) < connectWithin; {
+		if !wake.Sleep(ctx, askAgainAfter) {
 			return
 		}
 	}

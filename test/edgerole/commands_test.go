@@ -3,6 +3,7 @@ package edgerole
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -119,6 +120,28 @@ func TestACommandWaitsForItsFirstConsumerThroughAFlood(t *testing.T) {
 		s.local.messages(pull("tills", "commands", "*"))
 		s.local.commit("tills", "commands", 1)
 		s.wantStates("consumed")
+	})
+}
+
+func TestACommandThatItsConsumerHasSkippedIsReportedWhenItMustGo(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, func(t *testing.T) {
+		s := startCommanded(t)
+		s.command("a", "early", "")
+		s.wantStates("stored")
+		noise, body := rand.NewChaCha8([32]byte{}), make([]byte, 3000) // which compression cannot shrink
+		for offset := range int64(120) {
+			_, _ = noise.Read(body)
+			s.command("a", string(body), "")
+			time.Sleep(time.Second)
+			req := pull("late", "commands", "*")
+			set(req, "queueOffset", fmt.Sprint(offset+1))
+			s.local.commit("late", "commands", offset+1)
+			s.local.must(req)
+			s.local.commit("late", "commands", offset+2)
+		}
+		s.wantStates("missed" + strings.Repeat(" consumed", 120))
+		wantText(t, strings.Join(s.shop.after(time.Second).Problems, "\n"), "commands in commands were deleted while they waited")
 	})
 }
 

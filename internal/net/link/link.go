@@ -175,6 +175,13 @@ func (l *Link) Bytes() int64 {
 	return l.bytesLocked()
 }
 
+// Connected reports whether a connection is open.
+func (l *Link) Connected() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.conns) > 0
+}
+
 // CutSince reports whether a connection that worked and carried more than a login has ended since t.
 func (l *Link) CutSince(t time.Time) bool {
 	l.mu.Lock()

@@ -83,7 +83,7 @@ type Reading struct {
 	Wall   Setting       `json:"-"`      // of the wall clock; within a process, Zero changes only at a step
 	Best   Setting       `json:"best"`   // the best of this boot; see Setting.Then
 	Told   Setting       `json:"-"`      // of an upstream that has contradicted the wall clock since its last step, or zero
-	Core   Setting       `json:"-"`      // of a trusted upstream that has contradicted a resumed wall clock, or zero; only for timestamps
+	Core   Setting       `json:"-"`      // of a trusted upstream that is ahead of a resumed wall clock, or zero; only for timestamps
 }
 
 // BestTime returns Time, unless a better setting is known.

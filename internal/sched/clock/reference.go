@@ -150,7 +150,8 @@ func (c *Clock) judgeLocked(now time.Duration) {
 	c.followCoreLocked()
 }
 
-// followCoreLocked keeps the time of a core that contradicts a resumed wall clock. That time outlasts an outage.
+// followCoreLocked keeps the time of a core that is ahead of a resumed wall clock, also through an outage. Time switched off
+// cannot explain a core that is behind.
 func (c *Clock) followCoreLocked() {
 	if !c.wall.Resumed {
 		c.core = Setting{}
@@ -160,7 +161,10 @@ func (c *Clock) followCoreLocked() {
 		if !c.trusted[name] {
 			continue
 		}
-		if told := c.references[name].Setting; told.AheadOf(cmp.Or(c.core, c.wall)).Abs() >= Tolerance {
+		switch told := c.references[name].Setting; {
+		case told.AheadOf(c.wall) < Tolerance:
+			c.core = Setting{}
+		case told.AheadOf(c.core).Abs() >= Tolerance: // the masters of a core differ a little
 			c.core = told
 		}
 		return

@@ -67,6 +67,17 @@ func TestOnlyAResumedBootTakesTheTimeOfItsOwnCore(t *testing.T) {
 	}
 }
 
+func TestAResumedBootTakesNoTimeThatIsBeforeItsOwn(t *testing.T) {
+	onHost(t, func(t *testing.T, h *hostclock.Host) {
+		c := bootAfter(h, h.Boot(), time.Minute)
+		c.Trust(core, true)
+		c.Observe(core, time.Now().Add(-day), 0)
+		if r := c.Read(); r.Core != (clock.Setting{}) || c.Fault().Ahead != day {
+			t.Errorf("got %+v", r)
+		}
+	})
+}
+
 // A host runs for an hour in each of three boots, with a day off between them. Only the second is not set.
 func TestTimeOffAroundAResumedBootCountsOnlyForEarlierMoments(t *testing.T) {
 	onHost(t, func(t *testing.T, h *hostclock.Host) {

@@ -36,6 +36,7 @@ type dating struct {
 	clock.Setting
 	Revision  int64 `json:"revision,omitempty"`
 	Delivered bool  `json:"delivered,omitempty"` // an upstream has accepted a message with it
+	Until     int64 `json:"until,omitempty"`     // the stored time, in ms, at which the next dating replaced it; 0 if unknown
 }
 
 func within(limit time.Duration, a, b clock.Setting) bool { return a.AheadOf(b).Abs() < limit }
@@ -86,6 +87,7 @@ func (p *period) follow(r clock.Reading, revision int64) {
 		if len(p.Datings) == maxRevisions {
 			p.Datings = slices.Delete(p.Datings, 1, 2)
 		}
+		p.Datings[len(p.Datings)-1].Until = p.stored().At(r.Uptime).UnixMilli()
 		p.Datings = append(p.Datings, dating{Setting: best, Revision: revision})
 	}
 	p.noteContradiction(r.Told, p.newest().Zero != current.Zero)

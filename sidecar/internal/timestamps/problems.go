@@ -1,6 +1,7 @@
 package timestamps
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,7 +47,9 @@ func (p *period) fault(now clock.Reading) string {
 	}
 	for _, d := range p.Datings {
 		if d.Delivered && !within(clock.Tolerance, d.Setting, p.newest().Setting) {
-			return fmt.Sprintf("messages that were sent before the clock was set are dated %s, but arose %s", p.dates(d.Zero), p.dates(p.newest().Zero))
+			sent := *p
+			sent.Last = min(p.Last, cmp.Or(d.Until, p.Last))
+			return fmt.Sprintf("messages that were sent before the time was corrected are dated %s, but arose %s", sent.dates(d.Zero), sent.dates(p.newest().Zero))
 		}
 	}
 	return ""

@@ -100,7 +100,7 @@ func (m *Manager) writeRetained(f held.File, records held.Source) error {
 			return err
 		}
 		if f.Compressed > 0 {
-			m.logger.Info("space is short; compressing the backlog, which earlier versions cannot read")
+			m.logger.Info("space is short; compressing the backlog")
 		}
 	}
 	if err := m.log.PutRetained(f, records); err != nil {

@@ -51,14 +51,15 @@ func (m *Manager) unneededFiles() (unneeded []held.File) {
 	return unneeded
 }
 
-// futileDivisor says that unread messages stay if they take less than this part of the space that is lacking.
-// So a few commands outlast a backlog that fills the store, and another program that fills the disk.
+// futileDivisor says that unread messages stay if they take less than this part of the space that is lacking. Those
+// of a higher rank stay unless they take all of it. So commands outlast a backlog that fills the store, and another
+// program that fills the disk.
 const futileDivisor = 4
 
 // freeUnread waives what local consumers need, a file's worth at a time, until one of the earlier steps frees space.
 // A waived message is lost only when such a step deletes it.
 func (m *Manager) freeUnread(lack int64) (progress bool, err error) {
-	for err == nil && !progress && m.waiveOldest(lack/futileDivisor) {
+	for err == nil && !progress && m.waiveOldest(lack) {
 		if m.freeUnneeded() == nil {
 			return true, nil
 		}
@@ -109,12 +110,16 @@ type unreadRange struct {
 	bytes     int64 // estimated
 }
 
-// waiveOldest waives the oldest unread messages of the lowest rank, unless all ranks together have less than minBytes.
+// waiveOldest waives the oldest unread messages of the lowest rank, unless that is futile for a lack of space.
 // It takes them from the queues that have the most, so an abandoned group costs no other group its few messages.
-func (m *Manager) waiveOldest(minBytes int64) (waived bool) {
+func (m *Manager) waiveOldest(lack int64) (waived bool) {
 	ranges, total, lowest := m.unreadRanges(), int64(0), math.MaxInt
 	for _, r := range ranges {
 		total, lowest = total+r.bytes, min(lowest, r.rank)
+	}
+	minBytes := lack
+	if lowest == 0 {
+		minBytes /= futileDivisor
 	}
 	if total < max(minBytes, 1) {
 		return false

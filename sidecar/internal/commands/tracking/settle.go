@@ -172,6 +172,16 @@ func (s *Source) wasReadLocked(from, to int64) bool {
 	return false
 }
 
+// isQueuedLocked reports whether an MQTT session has a copy of a command in [from, to).
+func (s *Source) isQueuedLocked(from, to int64) bool {
+	for stamp := range s.tracker.queued {
+		if at, ok := stamp.parse(); ok && at.source == s.id && at.from < to && from < at.to {
+			return true
+		}
+	}
+	return false
+}
+
 // settleDeletedLocked ends the stored commands that are not among the open ones, because the edge has deleted them.
 func (s *Source) settleDeletedLocked(open []span) {
 	gone := s.Ranges.With(s.Next, math.MaxInt64, outcome.Unknown) // a power cut may have taken these, and they come again
@@ -181,7 +191,7 @@ func (s *Source) settleDeletedLocked(open []span) {
 	for _, r := range gone {
 		switch {
 		case r.State != outcome.Stored:
-		case r.From < max(s.Rewound, s.Crashed) || len(s.tracker.queued) > 0 || s.wasReadLocked(r.From, r.To):
+		case r.From < max(s.Rewound, s.Crashed) || s.isQueuedLocked(r.From, r.To) || s.wasReadLocked(r.From, r.To):
 			s.setLocked(r.From, r.To, outcome.Untraced)
 		default:
 			s.setLocked(r.From, r.To, outcome.Missed)

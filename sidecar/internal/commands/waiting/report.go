@@ -24,7 +24,7 @@ func (t *Table) Problems() []health.Problem {
 	var found health.List
 	for _, name := range slices.Sorted(maps.Keys(t.topics)) {
 		if missed := t.topicLocked(name).Missed; missed > 0 {
-			p := health.MessagesMissed.Problemf(name, "up to %d commands in %s were missed: they were deleted before a consumer had them", missed, name)
+			p := health.MessagesMissed.Problemf(name, "commands in %s were deleted while they waited for a consumer, which may have missed up to %d", name, missed)
 			p.Fix = "Start their consumer, and send them again if they are needed; then run 'sluice status dismiss'."
 			found = append(found, p)
 		}

@@ -87,7 +87,8 @@ func (r *queueReview) skipDeleted() (missed int64) {
 	if r.Offset >= oldest {
 		return 0
 	}
-	if c := r.Unclaimed; r.waits(c, r.Offset) || r.o.Tracker.State(c.Stamp) == outcome.Missed {
+	state := r.o.Tracker.State(r.Unclaimed.Stamp) // the tracker may have found the deletion first
+	if state == outcome.Missed || state == outcome.Untraced || r.waits(r.Unclaimed, r.Offset) {
 		missed = max(oldest-max(r.Offset, r.DroppedTo), 0)
 	}
 	r.Offset, r.Unclaimed = oldest, command{}
