@@ -127,7 +127,8 @@ func newEdgeRollouts(s streams) *cobra.Command {
 		Long: `List the roll-outs, the newest first. With a VERSION or its number, print that roll-out's file.
 
 An edge is pending while it waits for its wave or tests the file. It is skipped if it does not allow overlays, or
-if its release lacks a key of the file. The counts are those of today, so a replaced roll-out has no edge done. 'sluice edge list' shows the version of each edge.`,
+if its release lacks a key of the file. The counts are those of today, so a replaced roll-out has no edge done.
+'sluice edge list' shows the version of each edge.`,
 		Example: "  sluice edge rollouts -c core.yaml\n  sluice edge rollouts 7 > shops.yaml",
 		Args:    cobra.MaximumNArgs(1),
 	}

@@ -119,7 +119,7 @@ func (w *Stopwatch) Left(boot string, date time.Time) (left time.Duration, resum
 }
 
 // timeOff returns what the dates add to the running time since boots[own], or since the next boot whose clock counts
-// and that is an origin. A boot that is dated after the last one does not count, and none began before an earlier one.
+// and for which isOrigin holds. A boot that is dated after the last one does not count, and none began before an earlier one.
 func timeOff(boots []Period, own int, counts, isOrigin func(Period) bool) time.Duration {
 	last := len(boots) - 1
 	for last > own && !counts(boots[last]) {
