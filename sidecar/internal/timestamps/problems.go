@@ -49,7 +49,7 @@ func (p *period) fault(now clock.Reading) string {
 		if d.Delivered && !within(clock.Tolerance, d.Setting, p.newest().Setting) {
 			sent := *p
 			sent.Last = min(p.Last, cmp.Or(d.Until, p.Last))
-			return fmt.Sprintf("messages that were sent before the time was corrected are dated %s, but arose %s", sent.dates(d.Zero), sent.dates(p.newest().Zero))
+			return fmt.Sprintf("messages that were sent before the clock was set, or an upstream told the time, are dated %s, but arose %s", sent.dates(d.Zero), sent.dates(p.newest().Zero))
 		}
 	}
 	return ""
