@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 )
 
 // A receiver is an edge that has joined or is listed.
@@ -17,7 +18,7 @@ type receiver struct {
 	start     map[int32]int64 // by queue: the offset at that time; nil once the default downlink has read
 	deleted   int64           // see outcome.List
 	listed    fleet.Edge
-	downlinks []downlink // the latest first, because a removed downlink leaves its group behind
+	downlinks []missed.Reader // the latest first, because a removed downlink leaves its group behind
 }
 
 // receivers returns all edges, sorted by id.
@@ -33,8 +34,11 @@ func (s *Service) receivers() []*receiver {
 			byID[e.ID].listed = e
 		}
 	}
-	ownerOf := s.Access.GroupOwners(maps.Keys(byID))
-	for _, d := range s.Missed.Readers(topic) {
+	readers, ownerOf := s.Missed.Readers(topic), s.Access.GroupOwners(maps.Keys(byID))
+	slices.SortFunc(readers, func(a, b missed.Reader) int {
+		return cmp.Or(cmp.Compare(b.Outcomes[0].Next, a.Outcomes[0].Next), b.ReportedAt.Compare(a.ReportedAt), cmp.Compare(a.Group, b.Group))
+	})
+	for _, d := range readers {
 		owner := byID[ownerOf(d.Group)]
 		for tag := range strings.SplitSeq(d.Tags, "||") { // only an edge that has not joined can choose its group
 			if named := byID[strings.TrimSpace(tag)]; owner == nil && named != nil && named.joined.IsZero() {
@@ -48,23 +52,18 @@ func (s *Service) receivers() []*receiver {
 		if d.Expected {
 			owner.start = d.Start
 		} else if d.Tags != "" {
-			owner.downlinks = append(owner.downlinks, newDownlink(d))
-			slices.SortFunc(owner.downlinks, latestFirst)
+			owner.downlinks = append(owner.downlinks, d)
 		}
 	}
 	return slices.SortedFunc(maps.Values(byID), func(a, b *receiver) int { return cmp.Compare(a.id, b.id) })
 }
 
-func latestFirst(a, b downlink) int {
-	return cmp.Or(cmp.Compare(b.reports()[0].Next, a.reports()[0].Next), b.AttachedAt.Compare(a.AttachedAt), cmp.Compare(a.Group, b.Group))
-}
-
-func accepts(d downlink, tag string) bool {
+func accepts(d missed.Reader, tag string) bool {
 	return d.Tags == "*" || slices.ContainsFunc(strings.Split(d.Tags, "||"), func(t string) bool { return strings.TrimSpace(t) == tag })
 }
 
 func (r *receiver) accepts(tag string) bool {
-	return slices.ContainsFunc(r.downlinks, func(d downlink) bool { return accepts(d, tag) })
+	return slices.ContainsFunc(r.downlinks, func(d missed.Reader) bool { return accepts(d, tag) })
 }
 
 // unconfirmed reports whether the edge has neither subscribed nor reported.
@@ -75,8 +74,8 @@ func (r *receiver) lacksDownlink() bool {
 	if r.listed.Figures == nil || r.listed.Commands == fleet.TakesCommands {
 		return false
 	}
-	return !slices.ContainsFunc(r.downlinks, func(d downlink) bool {
-		return r.listed.Commands != fleet.TakesNoCommands || time.Since(d.AttachedAt) < r.listed.ReportAge
+	return !slices.ContainsFunc(r.downlinks, func(d missed.Reader) bool {
+		return r.listed.Commands != fleet.TakesNoCommands || time.Since(d.ReportedAt) < r.listed.ReportAge
 	})
 }
 

@@ -93,9 +93,9 @@ func (r *receiver) joinedAfter(c outcome.Command) bool {
 	if r.start != nil { // unlike the time of the join, it depends on no clock
 		earlier = c.Offset < r.start[c.Queue]
 	}
-	return earlier && !slices.ContainsFunc(r.downlinks, func(d downlink) bool {
-		report, reported := d.reports()[c.Queue]
-		return !reported || c.Offset >= report.Start || report.Ranges.At(c.Offset) != outcome.Unknown
+	return earlier && !slices.ContainsFunc(r.downlinks, func(d missed.Reader) bool {
+		report, reports := d.Outcomes[c.Queue]
+		return !reports || c.Offset >= report.Start || report.Ranges.At(c.Offset) != outcome.Unknown
 	})
 }
 
@@ -115,11 +115,11 @@ func hasExpired(v *message.View, age time.Duration) bool {
 
 // setState gives a command its state and note. unfetched applies if the edge has yet to fetch it.
 func (s *Service) setState(c *outcome.Command, r *receiver, q *spool.Queue, unfetched outcome.State) {
-	d := newDownlink(missed.Reader{})
+	var d missed.Reader
 	if len(r.downlinks) > 0 {
-		d = r.downlinks[max(slices.IndexFunc(r.downlinks, func(d downlink) bool { return accepts(d, c.To) }), 0)]
+		d = r.downlinks[max(slices.IndexFunc(r.downlinks, func(d missed.Reader) bool { return accepts(d, c.To) }), 0)]
 	}
-	report := d.reports()[c.Queue]
+	report := d.Outcomes[c.Queue]
 	switch {
 	case c.Offset < report.Next && !s.isCurrent(report, q):
 		c.Note = "the core has lost messages since the edge's last report"

@@ -2,11 +2,11 @@ package missed
 
 import (
 	"context"
-	"encoding/json"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -29,7 +29,7 @@ type Subscription struct {
 	mu     sync.Mutex
 	record record
 
-	attachedAt time.Time // see Attach
+	reportedAt time.Time // see Reported
 }
 
 // A record is the state of a Subscription, as it is saved.
@@ -42,8 +42,8 @@ type record struct {
 	Away      bool            `json:"away,omitempty"`    // the group has not read since it last missed a message
 	Since     int64           `json:"since,omitempty"`   // when it began, in ms since 1970
 
-	Expected   string          `json:"expected,omitempty"` // the edge whose downlink has yet to read; see Table.Expect
-	Attachment json.RawMessage `json:"outcomes,omitempty"` // see Attach; replaced, never changed
+	Expected string                   `json:"expected,omitempty"` // the edge whose downlink has yet to read; see Table.Expect
+	Outcomes map[int32]outcome.Report `json:"outcomes,omitempty"` // by queue; replaced, never changed
 }
 
 // A place has what is known of a group in one queue, apart from its committed offset. The zero value suits a
