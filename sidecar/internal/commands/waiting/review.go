@@ -60,14 +60,17 @@ type command struct {
 type queueReview struct {
 	position
 	Consumers
-	o     *Options
-	queue *spool.Queue
+	o      *Options
+	queue  *spool.Queue
+	missed int64 // at most
+	// state is that of Unclaimed before the queue was read. A later one could be the result of a deletion that the read has missed.
+	state outcome.State
 }
 
 // waits reports whether the command at an offset has yet to be consumed. The tracker knows that of each command that it
 // follows. Of the others, which earlier releases and other kinds of downlink have fetched, only positions tell.
-func (r *queueReview) waits(c command, offset int64) bool {
-	switch r.o.Tracker.State(c.Stamp) {
+func (r *queueReview) waits(c command, state outcome.State, offset int64) bool {
+	switch state {
 	case outcome.Stored:
 		return true
 	case outcome.Consumed, outcome.Expired, outcome.Refused:
@@ -81,44 +84,50 @@ func (r *queueReview) waits(c command, offset int64) bool {
 	}
 }
 
-// skipDeleted moves the position to the oldest message, and returns at most how many commands nothing else reports as missed.
-func (r *queueReview) skipDeleted() (missed int64) {
-	oldest := r.queue.Min()
-	if r.Offset >= oldest {
-		return 0
+// skipTo moves the position past messages that are gone, and counts them if the first was a command that nothing else reports.
+func (r *queueReview) skipTo(offset int64) {
+	if offset <= r.Offset {
+		return
 	}
-	state := r.o.Tracker.State(r.Unclaimed.Stamp) // the tracker may have found the deletion first
-	if state == outcome.Missed || state == outcome.Untraced || r.waits(r.Unclaimed, r.Offset) {
-		missed = max(oldest-max(r.Offset, r.DroppedTo), 0)
+	// The tracker may have found the deletion first.
+	if r.state == outcome.Missed || r.state == outcome.Untraced || r.waits(r.Unclaimed, r.state, r.Offset) {
+		r.missed += max(offset-max(r.Offset, r.DroppedTo), 0)
 	}
-	r.Offset, r.Unclaimed = oldest, command{}
-	return missed
+	r.Offset, r.Unclaimed, r.state = offset, command{}, outcome.Unknown
 }
 
 // advance moves the position to the first command that waits. It stops at a message that it cannot read.
 func (r *queueReview) advance(ctx context.Context) {
-	found, end := false, r.queue.DispatchedMax()
-	for page := int64(1); !found && r.Offset < end && ctx.Err() == nil; page = min(2*page, maxPage) {
-		to := min(r.Offset+page, end)
-		err := query.EachRecord(r.o.Spool, r.queue, r.Offset, to, nil, func(v *message.View) {
-			if found || r.Offset < r.queue.Min() { // the next pass counts what was deleted meanwhile
-				found = true
-				return
-			}
-			c := command{expiry.Of(r.queue.Topic(), v.PhysicalOffset(), v.Properties()), tracking.StampOf(v.Properties())}
-			r.Offset, r.Unclaimed = v.QueueOffset(), command{}
-			found = r.waits(c, r.Offset)
-			if !found {
-				r.Offset++
-			} else if !r.claims(r.Offset) {
-				r.Unclaimed = c
-			}
-		})
-		if err != nil || found || r.Offset < r.queue.Min() { // the spool reports damage
+	r.state = r.o.Tracker.State(r.Unclaimed.Stamp)
+	r.skipTo(r.queue.Min())
+	found, from, end := false, r.Offset, r.queue.DispatchedMax()
+	for page := int64(1); !found && from < end && ctx.Err() == nil; page = min(2*page, maxPage) {
+		to := min(from+page, end)
+		err := query.EachRecord(r.o.Spool, r.queue, from, to, nil, func(v *message.View) { found = found || r.stopsAt(v) })
+		if err != nil { // the spool reports damage
 			return
 		}
-		r.Offset, r.Unclaimed = to, command{}
+		from = to
 	}
+}
+
+// stopsAt moves the position to the next message that the queue has, and past it unless it is a command that waits.
+func (r *queueReview) stopsAt(v *message.View) bool {
+	r.skipTo(v.QueueOffset()) // a read skips deleted messages even before the queue's minimum has risen
+	c := command{expiry.Of(r.queue.Topic(), v.PhysicalOffset(), v.Properties()), tracking.StampOf(v.Properties())}
+	state := r.state
+	if c != r.Unclaimed {
+		state = r.o.Tracker.State(c.Stamp)
+	}
+	r.Unclaimed, r.state = command{}, outcome.Unknown
+	if !r.waits(c, state, r.Offset) {
+		r.Offset++
+		return false
+	}
+	if !r.claims(r.Offset) {
+		r.Unclaimed = c
+	}
+	return true
 }
 
 // review makes a pass over a topic. It forgets one that no downlink uses any more, once nothing waits there.
@@ -145,7 +154,6 @@ func (t *Table) reviewQueue(ctx context.Context, q *spool.Queue) (settled bool) 
 		return true
 	}
 	r.Consumers = t.o.Consumers(q)
-	missed := r.skipDeleted()
 	r.advance(ctx)
 
 	t.mu.Lock()
@@ -157,8 +165,8 @@ func (t *Table) reviewQueue(ctx context.Context, q *spool.Queue) (settled bool) 
 	was := now.Queues[q.ID()]
 	r.ReadTo = was.ReadTo
 	t.setLocked(q.Topic(), q.ID(), r.position)
-	if missed > 0 {
-		t.countMissedLocked(q.Topic(), missed)
+	if r.missed > 0 {
+		t.countMissedLocked(q.Topic(), r.missed)
 	} else if r.Unclaimed != was.Unclaimed || now.Queues == nil { // an offset alone is not worth a write
 		t.saver.Changed()
 	}
