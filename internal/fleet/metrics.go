@@ -77,9 +77,9 @@ func collectVersions(s metrics.Series, edges []Edge) {
 	}
 	versions := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b)) })
 	for _, rare := range versions[min(len(versions), namedVersions):] {
-		edges := counts[rare]
-		delete(counts, rare)
-		counts[otherVersions] += edges
+		n := counts[rare]
+		delete(counts, rare) // first, because it may be otherVersions itself
+		counts[otherVersions] += n
 	}
 	for _, version := range slices.Sorted(maps.Keys(counts)) {
 		s.With("version", version).Count("fleet_version_edges", counts[version], "Edges by the version in their last report; beyond the 20 most common, as `other`.")

@@ -181,10 +181,13 @@ func (r *Rollout) Skips(e *Edge) string {
 	if why := e.Unmanaged(); why != "" || e.Figures == nil {
 		return why
 	}
-	if keys := e.Config.lacks(r.Text); keys != "" && (r.Version == "" || e.Config.Version != r.Version) {
-		return "its release lacks " + keys
+	keys := e.Config.lacks(r.Text)
+	// An edge that has gone back by a release keeps its overlay. A preview has no version.
+	hasIt := r.Version != "" && e.Config.Version == r.Version
+	if keys == "" || hasIt {
+		return ""
 	}
-	return ""
+	return "its release lacks " + keys
 }
 
 // Explain returns the error of a call to the edge, or the reason why no call can reach it.
