@@ -78,6 +78,7 @@ func (s State) nextProbe() (State, Action) {
 
 // Probed returns what follows the probe at an offset.
 func (s State) Probed(offset int64, outcome Outcome, f Facts) (State, Action) {
+	s.justNow = mark{} // a probe is a request of its own
 	switch {
 	case s.high > 0:
 		return s.narrow(offset, outcome)

@@ -97,8 +97,8 @@ type State struct {
 	doubtful bool  // it has overtaken more than maxTrusted
 	triedTo  int64 // where a doubtful one has ended, and the search for a second begins
 
-	overtaken mark // by ordinary traffic, which may have been the last before an outage
-	justNow   bool // since the last refusal
+	overtaken mark // by any request, which may have been the last before an outage
+	justNow   mark // by the request whose refusal comes next
 }
 
 // An experiment concerns the first message.
@@ -125,7 +125,8 @@ func (s State) Convicts(offset int64, code int, now time.Time, h History) bool {
 
 // Overtaken records that a request has stored the message before an offset, or a part of it, while an earlier one has failed.
 func (s State) Overtaken(to int64, now time.Time) State {
-	s.overtaken, s.justNow = mark{max(s.overtaken.to, to), now}, true
+	s.overtaken = mark{max(s.overtaken.to, to), now}
+	s.justNow = mark{max(s.justNow.to, to), now}
 	return s
 }
 
@@ -145,6 +146,9 @@ func (s State) Delivered(from, last int64) (next State, recovered bool) {
 
 // Refused returns what follows a refusal of the first message.
 func (s State) Refused(r Refusal, f Facts) (State, Action) {
+	if r.Code != s.code { // an outage may have begun, so no success before this request counts
+		s.witness, s.overtaken, f.OthersPassed = mark{}, s.justNow, false
+	}
 	s = s.count(r, f)
 	precedent, flaky := f.History.Precedent(f.Now), f.History.flaky(f.Now.Add(-2*r.Pause))
 	quota := r.Pause > 0
@@ -199,13 +203,7 @@ func (s State) count(r Refusal, f Facts) State {
 	case f.OthersPassed:
 		s = s.Overtaken(r.To, f.Now)
 	}
-	if r.Code != s.code { // an outage may have begun
-		s.witness = mark{}
-		if !s.justNow {
-			s.overtaken = mark{}
-		}
-	}
-	s.code, s.justNow = r.Code, false
+	s.code, s.justNow = r.Code, mark{}
 	r.InOrder = r.InOrder || s.first.InOrder
 	s.first = r
 	s.attempts++

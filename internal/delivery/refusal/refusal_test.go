@@ -288,6 +288,44 @@ func TestWitnessConvictsOnlyWhatItHasOvertaken(t *testing.T) {
 	}
 }
 
+func TestSuccessBeforeAnotherCodeConvictsNothing(t *testing.T) {
+	const far, outage = 50, 503
+	precedent := Facts{Now: start, CanProbe: true, History: History{BlamedAt: start}}
+	refused := func(s State) State {
+		for range minAttempts {
+			s, _ = s.Refused(Refusal{To: 1, Code: code}, Facts{Now: start})
+		}
+		return s
+	}
+	probed, _ := refused(State{}).Overtaken(far+1, start).Probed(far, Passed, precedent)
+	overtaken := refused(State{}.Overtaken(far+1, start))
+	for name, c := range map[string]struct {
+		state        State
+		othersPassed bool
+		want         int64 // messages set aside
+	}{
+		"a probe":                        {state: probed},
+		"a probe and another queue":      {state: probed, othersPassed: true},
+		"an earlier request":             {state: overtaken},
+		"that request and another queue": {state: overtaken, othersPassed: true},
+		"the refused request itself":     {state: overtaken.Overtaken(3, start), want: 3},
+	} {
+		s, f, first := c.state, precedent, int64(0)
+		f.OthersPassed = c.othersPassed
+		for range 2 * far {
+			var a Action
+			s, a = s.Refused(Refusal{Offset: first, To: first + 1, Code: outage}, f)
+			if a.Step == SetAside {
+				first++
+			}
+			f.OthersPassed = false
+		}
+		if first != c.want {
+			t.Errorf("after %s, %d messages are set aside, want %d", name, first, c.want)
+		}
+	}
+}
+
 func TestOnlyAWholeRequestRecovers(t *testing.T) {
 	s, _ := State{}.Refused(Refusal{To: 8, Code: 429, Pause: time.Second}, Facts{Now: start})
 	s, half := s.Delivered(0, 3)
