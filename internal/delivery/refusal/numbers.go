@@ -24,7 +24,7 @@ const (
 	nearProbes = 4
 	// After longRun messages in a row are set aside, the end of the run is found by halving, and the rest becomes a bundle.
 	longRun = 16
-	// A witness of a later round may be one success in an outage. If it has overtaken more than maxTrusted, it convicts only
-	// longRun of them, and a second one is needed.
-	maxTrusted = 64
+	// A witness may be one success in an outage. If it has overtaken more than maxTrusted, it convicts only longRun of them,
+	// and a second one is needed. One of the first round suffices if it is the last message of its queue.
+	maxTrusted = 2 * longRun
 )

@@ -84,7 +84,12 @@ func (s State) Probed(offset int64, outcome Outcome, f Facts) (State, Action) {
 		return s.narrow(offset, outcome)
 	case outcome == Passed:
 		s.witness, s.confirmations, s.exhausted = mark{offset + 1, f.Now}, 0, false
-		s.doubtful = s.rounds > 1 && offset-s.first.Offset > maxTrusted
+		s.late = s.rounds > 1
+		isSecond := s.triedTo > 0 && !s.late
+		s.doubtful = offset-s.first.Offset > maxTrusted && !isSecond
+		return s, Action{Step: Repeat, Working: true}
+	case outcome == None && !s.late && s.furthest+1 == s.triedTo: // no later message can show an outage
+		s.witness, s.doubtful = mark{s.triedTo, f.Now}, false
 		return s, Action{Step: Repeat, Working: true}
 	case outcome == Windowed:
 		s.first.InOrder, s.furthest = true, s.first.Offset

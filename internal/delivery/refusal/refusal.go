@@ -95,6 +95,7 @@ type State struct {
 
 	witness  mark  // convicts the messages that it covers
 	doubtful bool  // it has overtaken more than maxTrusted
+	late     bool  // the first round has not found it
 	triedTo  int64 // where a doubtful one has ended, and the search for a second begins
 
 	overtaken mark // by any request, which may have been the last before an outage

@@ -203,6 +203,24 @@ func TestOneSuccessInAnOutageCondemnsNoBacklog(t *testing.T) {
 	}
 }
 
+func TestLaterMessagesCheckAFarWitnessOfTheFirstRound(t *testing.T) {
+	const far = 4 * maxTrusted
+	for name, c := range map[string]struct {
+		end, goodTo int64 // the messages from far to goodTo pass
+		want        int64
+	}{
+		"they fail":      {end: 5000, goodTo: far + 1, want: longRun},
+		"they pass":      {end: 5000, goodTo: 5000, want: far},
+		"there are none": {end: far + 1, goodTo: far + 1, want: far},
+	} {
+		w := newWorld(c.end, func(offset int64) bool { return offset < far || offset >= c.goodTo })
+		w.CanBundle = true
+		if w.run(time.Hour); int64(len(w.aside))+w.bundled != c.want || int64(len(w.stored)) != c.goodTo-far {
+			t.Errorf("%s: %d are stored, %d set aside and %d bundled", name, len(w.stored), len(w.aside), w.bundled)
+		}
+	}
+}
+
 func TestRefusedMessagesAmongStoredOnesWaitForAQuota(t *testing.T) {
 	for pause, want := range map[time.Duration]int{0: 2, time.Second: 0} {
 		w := newWorld(3, below(2))
