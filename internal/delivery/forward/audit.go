@@ -82,6 +82,9 @@ func (c *Core) runAudits(ctx context.Context) {
 	for unfinished := true; wake.Sleep(ctx, minAuditPause); {
 		if c.untilInspection(inspected) <= 0 {
 			c.questions.Inspect(ctx)
+			if !unfinished { // only passes that have to ask again keep their pause
+				retryAt = time.Time{}
+			}
 			inspected, unfinished = time.Now(), true
 		}
 		if now := c.ledger.Handovers(); c.audit.suspected.Swap(false) || now != handovers {

@@ -95,6 +95,44 @@ func TestAuditReadsEachCursorOncePerRestart(t *testing.T) {
 	})
 }
 
+// An inspected receiver shows its losses only to the pass after an inspection.
+type inspected struct {
+	audited
+	inspections atomic.Int64
+}
+
+func (i *inspected) Questions() Questions {
+	q := i.audited.Questions()
+	q.Inspect = func(context.Context) { i.boot.Store(i.inspections.Add(1)) }
+	q.NextInspection = func(last, _ time.Time) time.Time { return last.Add(time.Minute + 7*time.Second) }
+	return q
+}
+
+func TestAuditFollowsAnInspectionAtOnce(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		i := &inspected{audited: audited{receiver: receiver{caps: Caps{Dedup: DedupCursor}}, duringRead: func(Source) {}}}
+		i.Core = New(i, nil)
+		i.next.Store(10)
+		st := i.ledger.State(Source{}, 0)
+		st.lock()
+		st.Site.Broker, st.Acked, st.Sent, st.Landed = "broker", 10, 10, 10
+		st.unlock()
+		var running sync.WaitGroup
+		running.Go(func() { i.runAudits(t.Context()) })
+		t.Cleanup(running.Wait)
+		for range 20 * 60 {
+			inspections := i.inspections.Load()
+			time.Sleep(time.Second)
+			if reads := i.reads.Load(); reads < inspections {
+				t.Fatalf("%d reads a second after %d inspections", reads, inspections)
+			}
+		}
+		if i.reads.Load() < 10 {
+			t.Errorf("%d reads in 20 minutes", i.reads.Load())
+		}
+	})
+}
+
 func TestAuditBacksOffUntilTheServerIsBack(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		a := startAudited(t, func(*audited, Source) {})
