@@ -1,6 +1,7 @@
 package forwarding
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -64,11 +65,24 @@ func (m *model) drain() {
 		}
 		for _, p := range suspects {
 			m.t.Logf("\t%s %v has nothing behind it; sending #%d", clock(time.Now()), p, len(m.history.sent))
-			m.post([]*sent{{topic: p.topic, key: "key-0", size: 40}})
+			m.post([]*sent{{topic: p.topic, key: m.followerKey(p), size: 40}})
 			followed[p] = !m.distrusted()
 		}
 		progressed = time.Now()
 	}
+}
+
+// followerKey returns the ordering key of the message that drain sends after a suspect. Any queue of the topic will do, unless
+// later messages of the suspect's own may have got the response of a quota too: that can let a small request pass at any time.
+func (m *model) followerKey(p position) string {
+	later := func(s *sent) bool { return s.acknowledged && s.within(p.topic, p.queue, p.offset+1, math.MaxInt64) }
+	for _, s := range m.history.sent {
+		isSuspect := s.acknowledged && s.within(p.topic, p.queue, p.offset, p.offset+1)
+		if isSuspect && m.throttled(s) && slices.ContainsFunc(m.history.sent, later) {
+			return s.key
+		}
+	}
+	return "key-0"
 }
 
 func replaying(report *status.Report) (letters int64) {

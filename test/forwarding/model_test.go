@@ -51,7 +51,7 @@ var regressionSeeds = map[string][]int{
 	"kafka":            {86, 94, 102, 137, 1035, 88574},
 	"kafka-switching":  {29, 88557, 88678, 88690, 90052, 90115, 91112, 92060},
 	"kafka-idempotent": {91048, 94140},
-	"postgres":         {200071, 200147, 200198},
+	"postgres":         {200071, 200147, 200198, 510118},
 	"apache":           {4023, 86017, 87090, 87112},
 	"jetstream":        {88651},
 	"jetstream-atomic": {4005, 4011, 20180, 88584},
@@ -65,7 +65,7 @@ var regressionSeeds = map[string][]int{
 
 	"refusing-webhook-lines": {17, 97035, 98033},
 	"refusing-unordered":     {30},
-	"refusing-relayed":       {4},
+	"refusing-relayed":       {4, 510181},
 }
 
 func seedsOf(k kind) (list []int) {
