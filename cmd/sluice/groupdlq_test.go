@@ -148,7 +148,9 @@ func TestRedeliveryWhileQueuesAreLocked(t *testing.T) {
 	fixture.Slow(t)
 	c := newGroupCluster(t, 1)
 	c.failMessages(3)
-	c.expect("group update billing --ordered", exitOK) // its consumers pull, and so read retries
+	// An offset in the retry topic shows that the group's consumers pull. One that has run so briefly may have committed none.
+	c.request(0, protocol.UpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: "billing", Topic: "%RETRY%billing"}, nil)
+	c.expect("group update billing --ordered", exitOK)
 	consumer, _ := c.consume(client.ConsumerOptions{Group: "billing", Orderly: true}, false)
 	c.expect("group dlq redeliver billing", exitFailure, "stop its consumers")
 	c.must(consumer.Close())
