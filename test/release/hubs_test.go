@@ -4,6 +4,7 @@ package release
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -74,7 +76,23 @@ func (n reservedPorts) Listen(address string) (net.Listener, error) {
 	if strings.HasSuffix(address, ":0") {
 		address = harness.FreeAddr(n.t)
 	}
-	return n.Network.Listen(address)
+	listener, err := n.Network.Listen(address)
+	if err != nil {
+		return nil, err
+	}
+	return promptListener{listener.(*net.TCPListener)}, nil
+}
+
+// A promptListener frees its port when it is closed. A child that another test is starting has a copy of the socket for a
+// moment, which would go on listening.
+type promptListener struct{ *net.TCPListener }
+
+func (l promptListener) Close() error {
+	socket, err := l.SyscallConn()
+	if err == nil {
+		err = socket.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RDWR) })
+	}
+	return errors.Join(err, l.TCPListener.Close())
 }
 
 func startSluiceHub(t *testing.T, released *version) hub {
