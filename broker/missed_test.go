@@ -375,8 +375,11 @@ func TestReportsOfAFleetAreBoundedAndShowInItsList(t *testing.T) {
 		}
 		e.sendTags(0, "all")
 		e.deleteAll()
-		if got := e.missed(); len(got) != 101 || got[0] != "sluice-shop-7-commands has missed 2" || !strings.HasPrefix(got[100], "20 more") {
+		if got := e.missed(); len(got) != 100 || got[0] != "sluice-shop-7-commands has missed 2" {
 			t.Errorf("the reports are %q", got)
+		}
+		if _, _, lines := health.List(e.broker.Problems()).Summarize(); len(lines) != 1 || !strings.HasSuffix(lines[0], "(and 119 more of this kind)") {
+			t.Errorf("the status says %q", lines)
 		}
 		e.wantDismissed("", 120)
 		e.wantMissed()

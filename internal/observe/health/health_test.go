@@ -41,20 +41,36 @@ func TestTheWorstProblemDecides(t *testing.T) {
 	}
 }
 
+func TestFewProblemsOfAKindGetALineEachAndManyKindsAreCut(t *testing.T) {
+	l := slices.Repeat(List{problem("few", Degraded)}, 3)
+	for _, code := range "abcdefghijkl" {
+		l = append(l, problem(string(code), Degraded))
+	}
+	if _, _, lines := l.Summarize(); len(lines) != 13 || lines[2] != "few happened" || lines[12] != "and 3 more" {
+		t.Errorf("got %q", lines)
+	}
+}
+
 func TestOutputIsBoundedAndKeepsEveryCode(t *testing.T) {
 	l := append(slices.Repeat(List{problem("many", Degraded)}, 10_000), problem("rare", Degraded))
 	_, _, lines := l.Summarize()
 	text := l.Render(lines)
-	if len(lines) != 13 || !strings.HasSuffix(text, "! and 9989 more\n") || strings.Count(text, "[many] Fix many.") != 1 {
+	if want := []string{"many happened (and 9999 more of this kind)", "rare happened"}; !slices.Equal(lines, want) || strings.Count(text, "!") != 2 {
 		t.Errorf("got\n%s", text)
 	}
 	encoded, err := json.Marshal(l)
 	var decoded List
-	if err != nil || json.Unmarshal(encoded, &decoded) != nil || !slices.Equal(decoded, l[len(l)-13:]) {
+	if err != nil || json.Unmarshal(encoded, &decoded) != nil || !slices.Equal(decoded, l[:13]) || decoded.Render(lines) != text {
 		t.Errorf("got %s, %v", encoded, err)
 	}
-	if want := `{"code":"rare","severity":"degraded","fix":"Fix rare.","subject":"rare","cause":"rare happened"}]`; !strings.HasSuffix(string(encoded), want) {
-		t.Errorf("got %s, want the end %s", encoded, want)
+	if want := `,{"code":"rare","severity":"degraded","fix":"Fix rare.","subject":"rare","cause":"rare happened"},`; !strings.Contains(string(encoded), want) {
+		t.Errorf("got %s, want a part %s", encoded, want)
+	}
+	if all := decoded.RenderAll(); strings.Count(all, "!") != 13 || strings.Count(all, "[many] Fix many.") != 1 || strings.Contains(all, "more") {
+		t.Errorf("got\n%s", all)
+	}
+	if _, _, again := l.Summarize(); !slices.Equal(again, lines) {
+		t.Errorf("a second summary is %q", again)
 	}
 	if text := List(nil).Render([]string{"from an\x1bolder release"}); text != "       ! from an older release\n" {
 		t.Errorf("got %q", text)

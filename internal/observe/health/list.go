@@ -15,6 +15,8 @@ import (
 const (
 	// maxListed keeps ten thousand routes with one fault from filling a screen or a response.
 	maxListed = 12
+	// maxAlike is the number of problems of one kind that get a line each.
+	maxAlike  = 3
 	textWidth = 78
 )
 
@@ -78,19 +80,51 @@ func (p Problem) rank() int {
 	return 4
 }
 
-// Summarize sorts the list, the worst first. It returns the status, the first line, and a bounded number of lines.
+// Summarize sorts the list: the problems that have a line come first, and among them the worst. It returns the status,
+// the first line, and a bounded number of lines.
 func (l List) Summarize() (status, reason string, lines []string) {
 	if len(l) == 0 {
 		return statuses[0], "", []string{}
 	}
 	slices.SortStableFunc(l, func(a, b Problem) int { return cmp.Compare(b.rank(), a.rank()) })
-	for _, p := range l[:min(len(l), maxListed)] {
+	shown := l.fold()
+	for _, p := range l[:min(shown, maxListed)] {
 		lines = append(lines, p.Line())
 	}
-	if more := len(l) - maxListed; more > 0 {
+	if more := shown - maxListed; more > 0 {
 		lines = append(lines, fmt.Sprintf("and %d more", more))
 	}
 	return statuses[l[0].rank()], lines[0], lines
+}
+
+// fold lets the first of many problems of one kind stand for the others, and moves those to the end. It returns how many
+// are before them.
+func (l List) fold() (shown int) {
+	type group struct {
+		Kind
+		role string
+	}
+	counts := map[group]int{}
+	for _, p := range l {
+		counts[group{p.Kind, p.Role}] += 1 + p.Unlisted
+	}
+	var folded List
+	represented := map[group]bool{}
+	for _, p := range l {
+		g := group{p.Kind, p.Role}
+		p.Alike = 0
+		if represented[g] {
+			folded = append(folded, p)
+			continue
+		}
+		if counts[g] > maxAlike {
+			p.Alike, represented[g] = counts[g]-1, true
+		}
+		l[shown] = p
+		shown++
+	}
+	copy(l[shown:], folded)
+	return shown
 }
 
 // Progressing returns why the process should be restarted, or nil.
@@ -135,7 +169,7 @@ func (l List) Collect(s metrics.Series) {
 	s.Probes(l.Progressing() == nil, l.Ready() == nil)
 	count := map[Kind]int64{}
 	for _, p := range l {
-		count[Kind{Code: p.Code, Severity: p.Severity}]++
+		count[Kind{Code: p.Code, Severity: p.Severity}] += int64(1 + p.Unlisted)
 	}
 	for k, n := range count {
 		s.With("code", k.Code).With("severity", k.Severity.String()).Count("problems", n, "Current problems by their code. A code without any has no series.")
@@ -145,10 +179,26 @@ func (l List) Collect(s metrics.Series) {
 // Render returns the lines from Summarize for a terminal: each sentence, its fix unless that was shown, and its
 // detail. The list is empty if the lines come from an older release.
 func (l List) Render(lines []string) string {
+	listed := make(List, len(lines))
+	for i, line := range lines {
+		listed[i] = l.At(i, line)
+	}
+	return listed.render()
+}
+
+// RenderAll is Render with a line for each problem.
+func (l List) RenderAll() string {
+	all := slices.Clone(l)
+	for i := range all {
+		all[i].Alike = 0
+	}
+	return all.render()
+}
+
+func (l List) render() string {
 	var out strings.Builder
 	shown := map[Kind]bool{Standby: true}
-	for i, line := range lines {
-		p := l.At(i, line)
+	for _, p := range l {
 		explained := p.Explain()
 		wrap(&out, "       !", explained.Sentence)
 		if p.Code != "" && !shown[p.Kind] {

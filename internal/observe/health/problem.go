@@ -75,6 +75,10 @@ type Problem struct {
 	Role    string `json:"role,omitempty"`    // set by List.Of; empty for the main role and the process
 	// Command is a complete command line for the last step that Fix describes. It may be empty.
 	Command string `json:"command,omitempty"`
+	// Alike counts the further problems of its kind for which its line stands. List.Summarize sets it.
+	Alike int `json:"alike,omitempty"`
+	// Unlisted counts further problems of its kind that its part has left out.
+	Unlisted int `json:"-"`
 	// Failure is the cause without the subject's name. It is set only if a configuration may be at fault: a reload
 	// after which a working subject has such a problem is rolled back.
 	Failure string `json:"-"`
@@ -96,10 +100,14 @@ func (k Kind) Problemf(subject, format string, args ...any) Problem {
 
 // Line returns the cause, after the role if that is not the main one.
 func (p Problem) Line() string {
-	if p.Role == "" {
-		return p.Cause
+	line := p.Cause
+	if p.Alike > 0 {
+		line += fmt.Sprintf(" (and %d more of this kind)", p.Alike)
 	}
-	return p.Role + ": " + p.Cause
+	if p.Role == "" {
+		return line
+	}
+	return p.Role + ": " + line
 }
 
 // Because returns the end of a cause: a colon and the reason, or nothing if the reason is empty.

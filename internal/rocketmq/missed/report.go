@@ -9,7 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
-const maxListed = 100 // reports; one more problem sums up the others
+const maxListed = 100 // reports
 
 // A report is a copy of a subscription's count, which the status reads without a pass over all subscriptions.
 type report struct {
@@ -85,20 +85,16 @@ func (t *Table) ByGroup() map[string]int64 {
 func (t *Table) Problems() []health.Problem {
 	const gone = "messages of %s, which were deleted before it read them"
 	var found health.List
-	var unlisted int64
 	all := t.list()
-	for i, r := range all {
-		switch {
-		case i >= maxListed:
-			unlisted += r.messages
-		case r.inexact:
+	for _, r := range all[:min(len(all), maxListed)] {
+		if r.inexact {
 			found.Addf(health.MessagesMissed, r.group, "group %s may have missed %d "+gone+"; that includes any that its filter would have skipped", r.group, r.messages, r.topic)
-		default:
+		} else {
 			found.Addf(health.MessagesMissed, r.group, "group %s has missed %d "+gone, r.group, r.messages, r.topic)
 		}
 	}
-	if unlisted > 0 {
-		found.Addf(health.MessagesMissed, "", "%d more subscriptions have missed up to %d messages; the log names their groups and topics", len(all)-maxListed, unlisted)
+	if len(all) > maxListed { // the log names their groups and topics
+		found[maxListed-1].Unlisted = len(all) - maxListed
 	}
 	return found
 }
