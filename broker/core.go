@@ -162,7 +162,7 @@ func (c *core) adminOptions(o *Options) admin.Options {
 
 // Queries returns the read-only operations that request handlers and the console share.
 func (c *core) Queries() *query.Store {
-	return &query.Store{Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Stats: c.stats, Pops: c.pops}
+	return &query.Store{Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets, Clients: c.clients, Stats: c.stats, Pops: c.pops, Missed: c.missed}
 }
 
 // sharedParts makes the parts that are the same in a Broker and a Standby.

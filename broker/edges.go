@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/internal/admin"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
@@ -46,6 +47,7 @@ type edgeHandlers struct {
 	table  *fleet.Table
 	spool  *spool.Spool // nil where only the codes of the routes are needed
 	access *access.Control
+	groups *admin.Groups
 }
 
 func (h edgeHandlers) routes() remoting.Table {
@@ -80,8 +82,13 @@ func (h edgeHandlers) list(_ context.Context, _ *remoting.Conn, req *protocol.Co
 	return protocol.NewJSONResponse(nil, new(fleet.PageAfter(fleet.Select(h.table.List(), req.Body), string(after))))
 }
 
-func (h edgeHandlers) forget(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (h edgeHandlers) forget(ctx context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	id, _ := req.Fields.Get(fleet.FieldEdge)
+	if h.access.Revoked(string(id)) { // first, because a forgotten id may lose groups to a longer one
+		if err := h.groups.DeleteOfEdge(ctx, func(group string) bool { return h.access.GroupOwner(group) == string(id) }); err != nil {
+			return nil, storeError(err)
+		}
+	}
 	found, err := h.table.Forget(string(id))
 	if found { // it has left the list even if that is not saved yet
 		h.access.RecordRequest(c, req, "edge forgotten", string(id), "")

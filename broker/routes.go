@@ -154,7 +154,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		table[protocol.ListCommands] = remoting.Route{Handler: p.commands.Serve, Limit: maxEdgeCalls}
 		announced.edges = p.lander.edges
 		maps.Copy(table, p.lander.routes())
-		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool, p.access}.routes())
+		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool, p.access, p.admin.Groups}.routes())
 		maps.Copy(table, managementHandlers{p.lander.edges, p.access}.routes())
 		withholdQuotes(table, p.access, protocol.ListEdges, protocol.ListRollouts, protocol.ListAudit)
 		maps.Copy(table, p.access.EnrollmentRoutes())

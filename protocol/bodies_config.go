@@ -158,4 +158,6 @@ type ConsumerOffsetSerializeWrapper struct {
 	OffsetTable map[string]map[int32]int64 `json:"offsetTable"` // "topic@group" to queue id to offset
 	// Unacknowledged counts popped messages, with the keys of OffsetTable. Only Sluice's responses have it.
 	Unacknowledged map[string]map[int32]int64 `json:"unacknowledgedTable,omitempty"`
+	// Addressed has the lag of the groups that get only some commands of a queue, likewise.
+	Addressed map[string]map[int32]int64 `json:"addressedTable,omitempty"`
 }

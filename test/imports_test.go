@@ -143,7 +143,7 @@ var neighbours = map[string][]string{
 	"internal/rocketmq/missed": {"broker/groups", "broker/offsets", "broker/statefile", "broker/topics"},
 	"broker/filter":            {"broker/statefile"},
 	"broker/access":            {"internal/fleet", "broker/statefile"},
-	"internal/rocketmq/query":  {"broker/clients", "broker/groups", "broker/offsets", "broker/pop", "broker/stats", "broker/topics"},
+	"internal/rocketmq/query":  {"broker/clients", "broker/groups", "broker/offsets", "broker/pop", "broker/stats", "broker/topics", "internal/rocketmq/missed"},
 	"broker/locks":             {"broker/statefile"},
 
 	// The internal packages of a broker use its tables, and none imports the broker.

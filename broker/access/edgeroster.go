@@ -105,6 +105,9 @@ func (c *Control) groupOwner(group, asker string) string {
 	return c.groupOwnerAmong(c.Enrolled, c.roster().dotted, group, asker)
 }
 
+// GroupOwner returns the enrolled edge that has a group as the default of a downlink, or "".
+func (c *Control) GroupOwner(group string) string { return c.groupOwner(group, "") }
+
 // groupOwnerAmong is groupOwner for the known ids.
 func (c *Control) groupOwnerAmong(known func(edge string) bool, dotted dottedIDs, group, asker string) (owner string) {
 	name, ok := strings.CutPrefix(group, groupPrefix)

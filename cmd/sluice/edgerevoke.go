@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -55,10 +56,33 @@ are added later.`,
 			if err != nil {
 				cmd.PrintErrf("Not reached: %v\n", err)
 			}
+			if revocation.Edge != "" && err == nil {
+				if err := retireIfForgotten(ctx, c, revocation.Edge); err != nil {
+					cmd.PrintErrf("If the edge is retired, run 'sluice edge forget' to end its consumer groups: %v\n", err)
+				}
+			}
 			return printOutcome(cmd, *asJSON, revocation, "revoked %s", name)
 		})
 	}
 	return cmd
+}
+
+// retireIfForgotten forgets a revoked edge again if no master lists it, which ends its consumer groups.
+func retireIfForgotten(ctx context.Context, c *client.Client, id string) error {
+	listed := false
+	_, err := eachFleet(ctx, c, &where{}, func(broker fleet.Caller) error {
+		edges, err := broker.ListSome(ctx, []string{id})
+		listed = listed || slices.ContainsFunc(edges, func(e fleet.Edge) bool { return e.ID == id })
+		return err
+	})
+	if listed || err != nil {
+		return err
+	}
+	_, err = eachFleet(ctx, c, &where{}, func(broker fleet.Caller) error {
+		_, err := broker.Forget(ctx, id)
+		return err
+	})
+	return err
 }
 
 // revokeEverywhere returns the name servers and masters that have stored a revocation, whether gateways can fetch it

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -86,6 +87,19 @@ func (g *Groups) Delete(ctx context.Context, _ *remoting.Conn, _ *protocol.Comma
 		}
 	}
 	return handler.Success(), nil
+}
+
+// DeleteOfEdge deletes the groups that a retired edge owns, with their offsets.
+func (g *Groups) DeleteOfEdge(ctx context.Context, owns func(group string) bool) error {
+	for _, group := range slices.AppendSeq(g.deleter.missed.ExpectedGroups(), maps.Keys(g.groups.Snapshot().Groups)) {
+		if !owns(group) {
+			continue
+		}
+		if _, err := g.Delete(ctx, nil, nil, &protocol.DeleteSubscriptionGroupRequest{GroupName: group, CleanOffset: true}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Config returns a group's settings (352). After a start it waits up to a second for Options.GroupsSynced.

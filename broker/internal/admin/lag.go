@@ -40,7 +40,30 @@ func (l *Lag) AllOffsets(_ context.Context, _ *remoting.Conn, req *protocol.Comm
 			unacknowledged[key] = byQueue
 		}
 	}
-	return protocol.NewJSONResponse(nil, protocol.ConsumerOffsetSerializeWrapper{DataVersion: &version, OffsetTable: table, Unacknowledged: unacknowledged})
+	return protocol.NewJSONResponse(nil, protocol.ConsumerOffsetSerializeWrapper{
+		DataVersion: &version, OffsetTable: table, Unacknowledged: unacknowledged, Addressed: l.addressed(table),
+	})
+}
+
+// addressed returns the lag of those groups in a table of offsets that get only some commands of a topic.
+func (l *Lag) addressed(table map[string]map[int32]int64) map[string]map[int32]int64 {
+	store, lags := l.store.CaughtUp(), map[string]map[int32]int64{}
+	for key, queues := range table {
+		topic, group, _ := strings.Cut(key, "@")
+		for id := range queues {
+			q := store.Spool.LookupQueue([]byte(topic), id)
+			if q == nil {
+				continue
+			}
+			if b, ok := store.Addressed(group, q); ok {
+				if lags[key] == nil {
+					lags[key] = map[int32]int64{}
+				}
+				lags[key][id] = b.Messages
+			}
+		}
+	}
+	return lags
 }
 
 // FieldTopics limits request 43 to some topics, with spaces between them. The response is then a Subscribers.
@@ -183,7 +206,7 @@ func (l *Lag) TimeSpans(_ context.Context, _ *remoting.Conn, _ *protocol.Command
 			if committed[id] > 0 {
 				span.ConsumeTimeStamp = l.store.Spool.StoreTime(q, committed[id]-1)
 			}
-			if next := l.store.Spool.StoreTime(q, max(committed[id], q.Min())); next >= 0 {
+			if next := l.store.Spool.StoreTime(q, l.store.QueueLag(h.Group, topic.Name, id).From); next >= 0 {
 				span.DelayTime = max(l.now().UnixMilli()-next, 0)
 			}
 		}

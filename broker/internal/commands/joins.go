@@ -31,7 +31,7 @@ type Joins struct {
 	Registrar *routing.Registrar
 
 	mu      sync.Mutex
-	joining map[string]time.Time // when a gateway has asked about the first join of an id
+	joining map[string]time.Time // when a gateway has asked about the join of an id that is no member
 }
 
 // Watch wraps the route of joins, so that an edge has its starts before it learns that it has joined.
@@ -55,14 +55,17 @@ func (j *Joins) noteJoin(edge string) {
 		j.joining = map[string]time.Time{}
 	}
 	maps.DeleteFunc(j.joining, func(_ string, asked time.Time) bool { return time.Since(asked) > joinTime })
-	if !j.Access.Enrolled(edge) && len(j.joining) < fleet.MaxEdges {
+	if !j.isMember(edge) && len(j.joining) < fleet.MaxEdges {
 		j.joining[edge] = time.Now()
 	}
 }
 
+// isMember is false also for a revoked id. If that has been retired, its next host must not get the commands of the last one.
+func (j *Joins) isMember(edge string) bool { return j.Access.Enrolled(edge) && !j.Access.Revoked(edge) }
+
 // finishJoin does nothing after a mere check, or a refusal.
 func (j *Joins) finishJoin(edge string) {
-	if !j.Access.Enrolled(edge) {
+	if !j.isMember(edge) {
 		return
 	}
 	j.expect(edge, func(string) bool { return false })

@@ -62,7 +62,7 @@ type QueueLag struct {
 	Min       int64         `json:"min_offset"`
 	Max       int64         `json:"max_offset"`
 	Committed *int64        `json:"committed_offset"` // nil if the group has none
-	Lag       int64         `json:"lag"`              // stored messages from the committed offset on
+	Lag       int64         `json:"lag"`              // stored messages from the committed offset on, without others' commands
 	OldestAge time.Duration `json:"oldest_age_ns"`    // of the first of them; 0 if unknown
 	// Unacknowledged counts popped messages. Lag includes them only if they were popped in order.
 	Unacknowledged int64 `json:"unacknowledged"`
@@ -171,6 +171,9 @@ func (b *snapshot) lag(ctx context.Context, group, topic string) ([]QueueLag, er
 			row.Committed = &offset
 		}
 		row.Lag = q.max - q.clamp(offset)
+		if lag, known := b.addressed[topic+"@"+group][q.id]; known {
+			row.Lag = lag
+		}
 		row.Unacknowledged = b.unacknowledged[topic+"@"+group][q.id]
 		rows = append(rows, row)
 	}

@@ -22,6 +22,7 @@ type snapshot struct {
 	offsets map[string]map[string]map[int32]int64 // by group, topic and queue
 
 	unacknowledged map[string]map[int32]int64 // by "topic@group" and queue; empty if the broker does not report them
+	addressed      map[string]map[int32]int64 // likewise, the lag of groups that get only some commands
 
 	mu     sync.Mutex
 	topics map[string][]queueRange // cache of queues
@@ -45,7 +46,7 @@ func takeSnapshot(ctx context.Context, s server) (*snapshot, error) {
 		return nil, err
 	}
 	b := &snapshot{server: s, groups: groups, offsets: map[string]map[string]map[int32]int64{}, topics: map[string][]queueRange{}}
-	b.unacknowledged = offsets.Unacknowledged
+	b.unacknowledged, b.addressed = offsets.Unacknowledged, offsets.Addressed
 	for key, queues := range offsets.OffsetTable {
 		topic, group, _ := strings.Cut(key, "@")
 		if b.offsets[group] == nil {

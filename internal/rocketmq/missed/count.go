@@ -48,6 +48,7 @@ const unaddressed = math.MinInt64
 type miss struct {
 	sub      *Subscription
 	from     int64
+	first    int64   // the offset of the first message with one of the tags; countTags sets it
 	filter   string  // record.Tags when the count began
 	tags     []int64 // hashes; nil if all messages count
 	messages int64
@@ -90,10 +91,13 @@ func (s *Subscription) unread(queue int32, before int64) *miss {
 	filter := s.record.Tags
 	m := &miss{sub: s, from: from, filter: filter, tags: hashTags(filter), messages: before - from, inexact: filter == unknownTags}
 	if own := s.table.o.Edges.AddressOf(s.key.topic, s.key.group); own != "" && m.tags == nil && !m.inexact {
-		m.tags = []int64{unaddressed, message.TagHash([]byte(own))}
+		m.tags = tagsFor(own)
 	}
 	return m
 }
+
+// tagsFor returns the tags of the messages that an edge gets without a filter of its own.
+func tagsFor(edge string) []int64 { return []int64{unaddressed, message.TagHash([]byte(edge))} }
 
 func (s *Subscription) setCountedLocked(queue int32, before int64) {
 	p := s.record.Queues[queue]
@@ -162,19 +166,30 @@ func (t *Table) countTags(misses []*miss, queue int32, before int64) {
 			addresses[message.TagHash([]byte(tag))] = true
 		}
 	}
-	atStart := make([]int64, 0, len(misses))
+	atStart, searching := make([]int64, 0, len(misses)), map[int64][]*miss{}
 	reach := func(offset int64) {
 		for i := len(atStart); i < len(misses) && misses[i].from <= offset; i++ {
 			atStart = append(atStart, sum(misses[i]))
+			misses[i].first = before
+			for _, tag := range misses[i].tags {
+				searching[tag] = append(searching[tag], misses[i])
+			}
 		}
+	}
+	found := func(offset, tag int64) {
+		totals[tag]++
+		for _, m := range searching[tag] {
+			m.first = min(m.first, offset)
+		}
+		delete(searching, tag)
 	}
 	completeFrom := t.o.Spool.EachTag(misses[0].sub.key.topic, queue, misses[0].from, before, func(offset, tag int64) {
 		reach(offset)
 		if _, wanted := totals[tag]; wanted {
-			totals[tag]++
+			found(offset, tag)
 		}
 		if !addresses[tag] {
-			totals[unaddressed]++
+			found(offset, unaddressed)
 		}
 	})
 	reach(before)

@@ -39,6 +39,18 @@ func (t *Table) ExpectByTime(topic, edge string) {
 	t.Expect(topic, edge, func(q *spool.Queue) int64 { return t.o.Spool.OffsetByTime(q, t.o.Edges.FirstJoin(edge), false) })
 }
 
+// ExpectedGroups returns the groups of the expected subscriptions.
+func (t *Table) ExpectedGroups() (groups []string) {
+	for _, topic := range t.topics() {
+		for _, s := range t.subscribers(topic) {
+			if s.isExpected() {
+				groups = append(groups, s.key.group)
+			}
+		}
+	}
+	return groups
+}
+
 // EnrollmentStart returns where an edge's default downlink starts in q. That is a deleted offset if the edge has missed
 // commands, so that it reports the gap too.
 func (t *Table) EnrollmentStart(q *spool.Queue, edge string) (offset int64, ok bool) {

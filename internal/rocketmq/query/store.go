@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -26,16 +27,19 @@ type Store struct {
 	Offsets *offsets.Table
 	Clients *clients.Table
 	Stats   *stats.Table
-	Pops    *pop.Service // nil in a standby
+	Pops    *pop.Service  // nil in a standby
+	Missed  *missed.Table // nil in a standby
 
-	caughtUp bool // see CaughtUp
+	caughtUp bool                                       // see CaughtUp
+	backlogs map[*spool.Queue]map[string]missed.Backlog // of one pass; see Addressed
 }
 
-// CaughtUp waits once for dispatch, and returns a Store whose lags do not wait again. It is for one pass over all groups.
+// CaughtUp waits once for dispatch, and returns a Store whose lags do not wait again. It is for one pass over all groups,
+// by one goroutine.
 func (s *Store) CaughtUp() *Store {
 	s.Spool.CatchUp()
 	pass := *s
-	pass.caughtUp = true
+	pass.caughtUp, pass.backlogs = true, map[*spool.Queue]map[string]missed.Backlog{}
 	return &pass
 }
 
@@ -137,7 +141,8 @@ type Unconsumed struct {
 	From, Messages int64
 }
 
-// QueueLag returns the messages that a queue still has from a group's committed offset on. It reads no record.
+// QueueLag returns the messages that a queue still has from a group's committed offset on, without the commands that
+// are addressed to others. It reads no record.
 func (s *Store) QueueLag(group, topic string, queue int32) Unconsumed {
 	q := s.Spool.LookupQueue([]byte(topic), queue)
 	if q == nil {
@@ -145,7 +150,29 @@ func (s *Store) QueueLag(group, topic string, queue int32) Unconsumed {
 	}
 	committed, _ := s.Offsets.Query(topic, group, queue)
 	from := max(committed, q.Min())
-	return Unconsumed{q, from, max(s.end(q)-from, 0)}
+	lag := Unconsumed{q, from, max(s.end(q)-from, 0)}
+	if lag.Messages == 0 {
+		return lag
+	}
+	if b, ok := s.Addressed(group, q); ok {
+		lag.From, lag.Messages = b.From, b.Messages
+	}
+	return lag
+}
+
+// Addressed returns the backlog of a group that gets only some commands of a queue. ok is false for any other group.
+func (s *Store) Addressed(group string, q *spool.Queue) (b missed.Backlog, ok bool) {
+	if s.backlogs == nil {
+		b, ok = s.Missed.Backlogs(q, s.end(q), group)[group]
+		return b, ok
+	}
+	all, known := s.backlogs[q]
+	if !known {
+		all = s.Missed.Backlogs(q, s.end(q), "")
+		s.backlogs[q] = all
+	}
+	b, ok = all[group]
+	return b, ok
 }
 
 // Unacknowledged counts the messages of a topic that a group has popped and not acknowledged. A standby knows of none.
