@@ -19,6 +19,7 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 		return p.members.heartbeat(ctx, c, req)
 	}
 	c.AllowIdle(protocol.KeepAliveTimeout)
+	c.ExpectReads() // a ping into a dead link succeeds
 	if p.lander != nil {
 		_, stopping := req.Fields.Get(fleet.FieldStop)
 		p.lander.edges.KeepSession(c.Context(), fleet.KeepAlive{Edge: hostID(c, string(edge)), Stopping: stopping}, edgePeer(c, req))

@@ -50,6 +50,7 @@ type Conn struct {
 	handling atomic.Int64 // requests whose handlers run or whose answers have not been taken
 
 	stopAsked     atomic.Bool
+	expectsReads  atomic.Bool   // see ExpectReads
 	idleAllowance atomic.Int64  // time.Duration; see AllowIdle
 	lastWrite     atomic.Int64  // endpoint time
 	writeDeadline time.Duration // endpoint time, of whoever writes
@@ -129,6 +130,9 @@ func (c *Conn) ID() uint64 { return c.id }
 // Context ends when the connection closes, and already when the server or client
 // begins to stop.
 func (c *Conn) Context() context.Context { return c.ctx }
+
+// ExpectReads makes the connection count as silent while the peer sends nothing, whatever this side writes.
+func (c *Conn) ExpectReads() { c.expectsReads.Store(true) }
 
 // AllowIdle lets the connection stay silent for d before this side closes it, if that is longer than IdleTimeout.
 func (c *Conn) AllowIdle(d time.Duration) { c.idleAllowance.Store(int64(d)) }

@@ -232,8 +232,11 @@ func (c *Conn) large() bool {
 	return len(c.in.buf) > readStart || cap(c.w.Buf) > readStart || c.out.bulky.Load()
 }
 
-// lastActive is when something was last read or written.
+// lastActive is when something was last read or, without ExpectReads, written.
 func (c *Conn) lastActive() time.Duration {
+	if c.expectsReads.Load() {
+		return c.lastRead
+	}
 	return max(c.lastRead, time.Duration(c.lastWrite.Load()))
 }
 

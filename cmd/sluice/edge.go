@@ -1,20 +1,17 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 )
@@ -74,10 +71,10 @@ func newEdgeList(s streams) *cobra.Command {
 		Long: `List the edges that the master brokers know, the most urgent problem first. PATTERN selects ids; * matches any characters.
 
 An edge is online while its reports arrive, and unreported when it is in contact without a recent report. 20 s after
-its connection has closed, it is stopped if it was shut down cleanly, and otherwise disconnected. Any edge is quiet
-when nothing has arrived for three report intervals. The figures are those of its last report.
+its connection has closed, it is stopped if it was shut down cleanly, and otherwise disconnected; so is one that leaves
+a call unanswered. Any edge is quiet when nothing has arrived for three report intervals. The figures are those of its last report.
 CONFIG is the version of its overlay from 'sluice edge apply', or why it can have none.
-VOLUME is what the brokers have received from it since it was first listed, without the connection's compression.
+With --wide, VOLUME is what the brokers have received from it since it was first listed, without the connection's compression.
 Hosts that the core refuses follow, each with the command that lets it in. In JSON, they are in the field "refused" of their id.
 If a broker fails, the edges of the others are printed and the exit code is 1.`,
 		Example: "  sluice edge list\n  sluice edge list --state quiet\n  sluice edge list 'plant7-*' --json",
@@ -86,6 +83,7 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 	r, brokers, asJSON := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd)
 	state := cmd.Flags().String("state", "", "list only edges in this `STATE`: "+edgeStates)
 	rights := cmd.Flags().Bool("rights", false, "show the topics and the rate of each edge that has joined")
+	wide := cmd.Flags().Bool("wide", false, "show all columns")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		unwanted, err := edgeFilter(fleet.State(*state), append(args, "*")[0])
 		if err != nil {
@@ -103,7 +101,7 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 			if *rights {
 				return errors.Join(printAs(cmd, *asJSON, edges, printListedRights), err)
 			}
-			return errors.Join(printAs(cmd, *asJSON, edges, printEdges), err)
+			return errors.Join(printAs(cmd, *asJSON, edges, edgePrinter{*wide}.print), err)
 		})
 	}
 	return cmd
@@ -131,71 +129,6 @@ func edgeFilter(state fleet.State, pattern string) (func(fleet.Edge) bool, error
 	}, nil
 }
 
-func printEdges(w io.Writer, edges []fleet.Assessment) error {
-	if len(edges) == 0 {
-		return printLine(w, "no edges")
-	}
-	rows := [][]any{{"EDGE", "STATE", "LAST CONTACT", "ADDRESS", "VERSION", "FORWARDING", "UNDELIVERED", "OLDEST", "GAPS", "DEAD LETTERS", "REPORTED", "CONFIG", "VOLUME", "PROBLEM"}}
-	fixes, explained, count := [][]any{{"PROBLEM", "WHAT TO DO"}}, map[string]bool{}, map[fleet.State]int{}
-	for _, e := range edges {
-		count[e.State]++
-		rows = append(rows, slices.Concat([]any{e.ID, e.State, fleet.FormatAge(e.Silent) + " ago", cmp.Or(e.Address, "-")}, figureCells(e.Edge), []any{e.ConfigLabel, units.Size(e.Bytes), problemCell(e.Problems)}))
-		for i, p := range e.Problems {
-			// A command for this very edge is shown even if another problem comes first.
-			// Other commands are shown for the first edge with their problem.
-			kind := p.Code + strings.ReplaceAll(p.Fix, " "+e.ID+"'", "")
-			if p.IsSpecific() {
-				kind = p.Fix
-			}
-			if (i == 0 && e.NeedsAttention() || p.IsSpecific()) && !explained[kind] {
-				explained[kind] = true
-				fixes = append(fixes, []any{p.Code, p.Fix})
-			}
-		}
-	}
-	return errors.Join(table(w, rows), printLine(w, "%s", stateSummary(count)), furtherTable(w, refusedRows(edges)), furtherTable(w, fixes))
-}
-
-// stateSummary returns the line below the list. Scripts may rely on its first three counts.
-func stateSummary(count map[fleet.State]int) string {
-	summary := fmt.Sprintf("%d online, %d unreported, %d quiet", count[fleet.Online], count[fleet.Unreported], count[fleet.Quiet])
-	for _, state := range []fleet.State{fleet.Disconnected, fleet.Stopped} {
-		if count[state] > 0 {
-			summary += fmt.Sprintf(", %d %s", count[state], state)
-		}
-	}
-	return summary
-}
-
-func refusedRows(edges []fleet.Assessment) [][]any {
-	rows := [][]any{{"REFUSED", "FINGERPRINT", "ADDRESS", "LAST ATTEMPT", "REASON", "TO LET IT IN"}}
-	for _, e := range edges {
-		for _, h := range e.RefusedHosts() {
-			rows = append(rows, []any{e.ID, h.Fingerprint, h.Address, fleet.FormatAge(h.Age) + " ago", h.Reason, h.Command})
-		}
-	}
-	return rows
-}
-
-func figureCells(e fleet.Edge) []any {
-	if e.Figures == nil {
-		return []any{"-", "-", "-", "-", "-", "-", "never"}
-	}
-	return []any{cmp.Or(e.Version, "-"), e.Forwarding, e.Undelivered, fleet.FormatAge(e.OldestAge), e.Gaps, e.DeadLetters, fleet.FormatAge(e.ReportAge) + " ago"}
-}
-
-// problemCell returns the first problem in words, and the codes of all.
-func problemCell(problems []fleet.Problem) string {
-	if len(problems) == 0 {
-		return "-"
-	}
-	var codes []string
-	for _, p := range problems {
-		codes = append(codes, p.Code)
-	}
-	return fmt.Sprintf("%s [%s]", problems[0].Reason, strings.Join(codes, ", "))
-}
-
 // A forgottenEdge is the outcome of 'edge forget' for one id.
 type forgottenEdge struct {
 	ID      string `json:"id"`
@@ -207,7 +140,8 @@ func newEdgeForget(s streams) *cobra.Command {
 		Use:   "forget ID...",
 		Short: "Remove decommissioned edges from the list",
 		Long: `Remove edges from the list of every master broker. Their messages and their deduplication state stay,
-and an edge that is still running is listed again at its next request. Another user may then report under the id.`,
+and an edge that is still running is listed again at its next request. Another user may then report under the id.
+An edge that is also revoked loses the consumer groups of its downlinks, so nothing waits for it any more.`,
 		Example: "  sluice edge forget plant7-k2m4qx5a",
 		Args:    cobra.MinimumNArgs(1),
 	}

@@ -37,12 +37,16 @@ func TestEdgeListMergesBrokersAndForgetRemoves(t *testing.T) {
 		`old +unreported .* ago +192.0.2.7( +-){6} +never +- +0 ?B +-\n1 online, 1 unreported, 0 quiet\n\nPROBLEM +WHAT TO DO\ndead-letters +'sluice dlq list' .*\n$`)
 	var got result
 	if harness.Eventually(func(context.Context) error { // until both brokers have registered
-		if got = edge("list"); !want.MatchString(got.out) {
+		if got = edge("list", "--wide"); !want.MatchString(got.out) {
 			return errNoFleet
 		}
 		return nil
 	}) != nil {
 		t.Fatalf("got %+v", got)
+	}
+	narrow := "EDGE    STATE       LAST CONTACT  VERSION  UNDELIVERED  CONFIG   PROBLEM\n"
+	if got = edge("list"); !strings.HasPrefix(got.out, narrow) || !strings.Contains(got.out, "1203         too old  Has dead letters [dead-letters, old-backlog]\n") {
+		t.Errorf("got %+v", got)
 	}
 	var edges []fleet.Edge
 	if got = edge("list", "pl*", "--json"); json.Unmarshal([]byte(got.out), &edges) != nil || len(edges) != 1 || edges[0].Backlog != 1200 {

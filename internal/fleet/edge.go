@@ -25,7 +25,8 @@ const (
 	// Unreported is an edge that is in contact without a recent report: it is an older release, has used up
 	// its daily budget, reports to another broker, or has not reported since this broker started.
 	Unreported State = "unreported"
-	// Disconnected is an edge whose last session has closed without notice. An older release never gives notice.
+	// Disconnected is an edge whose last session has closed without notice, or that has left a call unanswered. An
+	// older release never gives notice.
 	Disconnected State = "disconnected"
 	Stopped      State = "stopped" // it has announced a clean shutdown, and its last session has closed
 	Quiet        State = "quiet"   // no request has arrived for too long; it replaces the two states above
@@ -35,8 +36,8 @@ const (
 // States lists all states.
 func States() []State { return []State{Online, Unreported, Disconnected, Stopped, Quiet, Refused} }
 
-// isAbsent reports whether the broker has found that the edge is not there.
-func (s State) isAbsent() bool { return s == Disconnected || s == Stopped || s == Quiet }
+// IsAbsent reports whether the broker has found that the edge is not there.
+func (s State) IsAbsent() bool { return s == Disconnected || s == Stopped || s == Quiet }
 
 // An Edge is what a broker knows about one sidecar.
 type Edge struct {
@@ -134,6 +135,11 @@ func (f *Figures) SetProblems(problems health.List) {
 		if len(codes) == 0 || p.Severity != health.Notice && !slices.Contains(codes, p.Code) {
 			codes = append(codes, p.Code)
 		}
+	}
+	if len(codes) > 1 { // a report has space for only a few, and a loss must be among them
+		isLoss := func(code string) bool { return slices.Contains(lossCodes, code) }
+		losses := slices.DeleteFunc(slices.Clone(codes[1:]), func(code string) bool { return !isLoss(code) })
+		codes = slices.Concat(codes[:1], losses, slices.DeleteFunc(codes[1:], isLoss))
 	}
 	f.Problem, f.OtherProblems, _ = strings.Cut(strings.Join(codes, " "), " ")
 }

@@ -37,6 +37,7 @@ type entry struct {
 
 	closed, stopped bool          // Edge.Closed and Edge.CleanStop
 	dueBack         time.Duration // when a closed edge becomes absent
+	unansweredAt    time.Duration // when it last left a call unanswered; 0 if never
 	elsewhereUntil  time.Duration // until then, the edge counts as in contact with another master
 
 	hasLost      bool
@@ -61,15 +62,25 @@ func (e *entry) silence(now time.Duration) (silent time.Duration, quiet bool) {
 	return silent, !e.awaited && silent > e.timeout() && (!e.liveAtSave || now > e.timeout())
 }
 
+// isUnanswering reports whether the edge has left a call unanswered, and has made no request since.
+func (e *entry) isUnanswering() bool {
+	return e.unansweredAt > 0 && e.unansweredAt > time.Duration(e.contact.Load())
+}
+
+// isClosed reports whether the edge has no session that is believed to work.
+func (e *entry) isClosed() bool { return e.closed || e.isUnanswering() }
+
 func (e *entry) state(now time.Duration) State {
 	silent, quiet := e.silence(now)
 	switch {
-	case (quiet || e.closed) && now < e.elsewhereUntil:
+	case (quiet || e.isClosed()) && now < e.elsewhereUntil:
 		return Unreported
 	case quiet:
 		return Quiet
 	case e.closed && now >= e.dueBack && silent >= reconnectGrace:
 		return closedState(e.stopped)
+	case e.isUnanswering():
+		return Disconnected
 	case e.figures != nil && now-e.reportedAt <= e.timeout():
 		return Online
 	}
@@ -78,7 +89,7 @@ func (e *entry) state(now time.Duration) State {
 
 // touch records a request.
 func (e *entry) touch(now time.Duration) {
-	if e.state(now).isAbsent() {
+	if e.state(now).IsAbsent() {
 		silent, _ := e.silence(now)
 		e.history.addEvent(now, "Back after "+FormatAge(silent)+" without contact")
 	}
@@ -110,14 +121,14 @@ func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 	silent, _ := e.silence(now)
 	edge := Edge{ID: id, State: e.state(now), LastContact: date.Add(-silent).UTC(), Silent: silent, Figures: e.figures, User: e.user, Awaited: e.awaited}
 	edge.Messages, edge.Bytes = e.messages.Load(), e.bytes.Load()
-	edge.Closed, edge.CleanStop = e.closed, e.stopped
+	edge.Closed, edge.CleanStop = e.isClosed(), e.stopped
 	if e.address.IsValid() {
 		edge.Address = e.address.String()
 	}
 	if e.figures != nil {
 		edge.ReportAge = now - e.reportedAt
 	}
-	edge.branches, edge.Connected = e.branches, !e.unreachable // see Table.addAccess
+	edge.branches, edge.Connected = e.branches, !e.unreachable && !e.isUnanswering() // see Table.addAccess
 	if e.figures != nil && e.figures.Config.Failed == e.ordered.rollout {
 		edge.configCause = e.ordered.cause
 	}

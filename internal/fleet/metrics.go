@@ -88,7 +88,7 @@ func collectVersions(s metrics.Series, edges []Edge) {
 
 // collectAbsences names the latest absent edges, so that retired ones cannot hide a new outage.
 func collectAbsences(s metrics.Series, edges []Edge) {
-	absent := slices.DeleteFunc(slices.Clone(edges), func(e Edge) bool { return !e.State.isAbsent() || e.Revoked })
+	absent := slices.DeleteFunc(slices.Clone(edges), func(e Edge) bool { return !e.State.IsAbsent() || e.Revoked })
 	slices.SortStableFunc(absent, func(a, b Edge) int { return cmp.Compare(a.Silent, b.Silent) })
 	for _, e := range absent[:min(len(absent), namedAbsences)] {
 		s.With("edge", e.ID).With("state", string(e.State)).Put("fleet_edge_absent_seconds", e.Silent.Seconds(),

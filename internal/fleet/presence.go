@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
@@ -70,11 +71,39 @@ func (t *Table) endSession(session context.Context, id string) {
 	}
 }
 
+// noteUnanswered records that an edge has not responded to a call from a time, unless that is before its last request.
+func (t *Table) noteUnanswered(id string, asked time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[id]; e != nil {
+		e.unansweredAt = asked + 1
+	}
+}
+
+// probeUnanswering calls the edges again that have left a call unanswered, for as long as they have connections. An
+// idle edge whose link was only interrupted would otherwise be listed as disconnected until its next report.
+func (t *Table) probeUnanswering(ctx context.Context) {
+	var ids []string
+	t.mu.Lock()
+	for id, e := range t.entries {
+		if e.isUnanswering() && !e.closed {
+			ids = append(ids, id)
+		}
+	}
+	t.mu.Unlock()
+	var probes sync.WaitGroup
+	for _, id := range ids {
+		probes.Go(func() { t.probe(ctx, id) })
+	}
+	probes.Wait()
+}
+
 // followPeers asks the other masters about the edges that this one misses, until ctx ends.
 func (t *Table) followPeers(ctx context.Context) {
 	for wake.Sleep(ctx, wake.Until(peerInterval)) {
 		if missing := t.missingEdges(); len(missing) > 0 {
 			t.askPeers(ctx, missing)
+			t.probeUnanswering(ctx)
 		}
 	}
 }
@@ -86,7 +115,7 @@ func (t *Table) missingEdges() (ids []string) {
 	now := time.Since(t.opened)
 	for id, e := range t.entries {
 		_, quiet := e.silence(now)
-		if (e.closed || quiet) && e.elsewhereUntil-now < peerTrust/2 {
+		if (e.isClosed() || quiet) && e.elsewhereUntil-now < peerTrust/2 {
 			ids = append(ids, id)
 		}
 	}

@@ -45,8 +45,9 @@ func (t *Table) callConnected(ctx context.Context, c Call) (Response, error) {
 }
 
 // probe returns the first connection on which an edge responds to an empty call. Without that check, a change could
-// wait in a dead link, and take effect long after its command has failed.
+// wait in a dead link, and take effect long after its command has failed. The list of edges follows the result.
 func (t *Table) probe(ctx context.Context, edge string) (conn Caller, tooOld bool) {
+	began := time.Since(t.opened)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
@@ -58,13 +59,18 @@ func (t *Table) probe(ctx context.Context, edge string) (conn Caller, tooOld boo
 	for _, conn := range conns {
 		go func() { results <- result{conn, conn.Probe(ctx)} }()
 	}
-	tooOld = len(conns) > 0
+	tooOld, silent := len(conns) > 0, len(conns) > 0
 	for range conns {
 		r := <-results
 		if r.err == nil {
+			t.KeepAlive(edge, Peer{})
 			return r.conn, false
 		}
 		tooOld = tooOld && errors.Is(r.err, ErrUnsupported)
+		silent = silent && !errors.Is(r.err, ErrUnsupported)
+	}
+	if silent && ctx.Err() == nil && time.Since(t.opened)-began >= probeTimeout {
+		t.noteUnanswered(edge, began)
 	}
 	return nil, tooOld
 }

@@ -32,7 +32,7 @@ const (
 )
 
 // forwardingStates is indexed by the code on the wire. New states go at the end.
-var forwardingStates = []string{"unknown", "online", "throttled", "blocked", "offline", "stalled", "disk-full"}
+var forwardingStates = []string{"unknown", "online", "throttled", "blocked", "offline", "stalled", "disk-full", "unverified"}
 
 // statuses is indexed by the code on the wire. New ones go at the end.
 var statuses = []string{"", "ok", "degraded", "standby", "refusing", "stuck"}

@@ -46,7 +46,7 @@ func (t *Table) load(data []byte) error {
 		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), user: edge.User, liveAtSave: edge.isLive()}
 		e.awaited, e.branches = edge.Awaited, saved.Branches[edge.ID]
 		e.closed, e.stopped = edge.Closed || edge.State == Online, edge.CleanStop
-		if !edge.State.isAbsent() { // after an outage of its broker, an edge retries about as often as it reports
+		if !edge.State.IsAbsent() { // after an outage of its broker, an edge retries about as often as it reports
 			e.dueBack = max(e.timeout()/missedReports, IdleInterval)
 		}
 		e.hasLost, e.lostAt = edge.LossAge > 0, before(edge.LossAge)

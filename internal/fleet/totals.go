@@ -5,6 +5,8 @@ type Totals struct {
 	Edges       int   `json:"edges"`
 	Attention   int   `json:"attention"` // edges that need it
 	Undelivered int64 `json:"undelivered"`
+	// Unreported counts the edges of whose messages this broker knows nothing, mostly because they report to another.
+	Unreported int `json:"unreported,omitempty"`
 	// Causes count the edges that need attention by their first problem, the most urgent first.
 	Causes []Cause `json:"causes"`
 }
@@ -38,6 +40,8 @@ func Sum(edges []Assessment) Totals {
 		e := &edges[i]
 		if e.isSummed() {
 			t.Undelivered += e.Undelivered
+		} else if e.State == Unreported {
+			t.Unreported++
 		}
 		if e.NeedsAttention() {
 			t.addCause(e.Cause(), e.Problems[0].Level)

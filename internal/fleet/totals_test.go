@@ -13,7 +13,7 @@ func TestSumCountsCausesAndLeavesOutTheFiguresOfUnreportedEdges(t *testing.T) {
 		{State: Online, Figures: &Figures{Status: "degraded", Problem: "invented-too"}},
 		{State: Quiet},
 	}))
-	want := Totals{Edges: 5, Attention: 4, Undelivered: 11, Causes: []Cause{{"quiet", Failing, 2}, {"other", Warning, 2}}}
+	want := Totals{Edges: 5, Attention: 4, Undelivered: 11, Unreported: 1, Causes: []Cause{{"quiet", Failing, 2}, {"other", Warning, 2}}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -88,7 +88,7 @@ func (e *Edge) undelivered() int64 {
 // problems returns the problems of an edge, the most urgent first. Those that an edge has reported before it
 // became absent or was revoked come last.
 func (e *Edge) problems() []Problem {
-	found, gone := e.observed(), e.Revoked || e.State.isAbsent() && !e.awaitsBudget()
+	found, gone := e.observed(), e.Revoked || e.State.IsAbsent() && !e.awaitsBudget()
 	if e.Figures != nil && e.State != Unreported && !gone {
 		found = append(found, e.Figures.problems()...)
 	}
@@ -196,8 +196,8 @@ func (f *Figures) problems() (found []Problem) {
 		found = append(found, p)
 	}
 	// An older release names only its worst problem, or none.
-	failing := slices.ContainsFunc(found, func(p Problem) bool { return p.Level == Failing })
-	if !failing && slices.Contains([]string{"offline", "stalled", "disk-full"}, f.Forwarding) {
+	explained := slices.ContainsFunc(found, func(p Problem) bool { return p.Level == Failing || p.Code == codeUpstreamFull })
+	if !explained && slices.Contains([]string{"offline", "stalled", "disk-full"}, f.Forwarding) {
 		found = append(found, reasonFor(codeHalted).with(": %s", f.Forwarding))
 	}
 	if f.Status == "" && f.DeadLetters > 0 {

@@ -15,6 +15,10 @@ import (
 // stop. A ping is an empty one-way heartbeat. A broker that knows the field repeats it in its response.
 const FieldPing = "SLUICE_PING"
 
+// FieldWait in the response to OpenLanding spares a sidecar the upload of a batch that the broker would reject for
+// errcode.ShortOfSpace. Its value is the remark of that rejection.
+const FieldWait = "SLUICE_WAIT"
+
 // FieldStop in a keep-alive announces that the edge is about to close the connection in a clean shutdown.
 const FieldStop = "SLUICE_STOP"
 
