@@ -230,7 +230,8 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
 	b.produce = &producePath{admission: admission, spool: sp, counters: &b.counters.set, stats: b.stats, log: o.Logger, budget: o.Budget,
 		cursors: b.landed, leaders: &leaderSender{routes: b.routes}, deduplicate: o.Deduplicate, deleteTopic: o.DeleteTopic,
-		replicated: o.Replication != nil, elected: o.Replication != nil && o.Replication.Elected}
+		admitForwarded: o.AdmitForwarded,
+		replicated:     o.Replication != nil, elected: o.Replication != nil && o.Replication.Elected}
 	if b.transactions, err = b.openTransactions(o, sp); err != nil {
 		return nil, err
 	}

@@ -88,10 +88,21 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 	claim.MaxBody = int32(min(l.maxMessage, math.MaxInt32))
 	resp := protocol.NewResponse(protocol.Success, "", &claim, nil)
 	resp.AddField(protocol.FieldDerives, "1")
+	if err := l.backpressure(h.Topic); err != nil { // the cursor is still needed, to settle unknown outcomes and to find losses
+		resp.AddField(fleet.FieldWait, protocol.AsError(err).Remark)
+	}
 	if given && claim.Next == 0 { // a wiped broker is in no route, and must not pass for another one at its address
 		resp.AddField("bname", l.brokerName)
 	}
 	return resp, nil
+}
+
+// backpressure returns why sidecars have to keep the messages of a topic for now, or nil.
+func (l *lander) backpressure(topic string) error {
+	if l.admitForwarded == nil {
+		return nil
+	}
+	return l.admitForwarded(topic)
 }
 
 func (l *lander) tally(ctx context.Context, c *remoting.Conn, req *protocol.Command, h *protocol.TallyLandedRequest) (*protocol.Command, error) {
@@ -203,7 +214,7 @@ func (l *lander) outcome(began time.Time, landed int, end int64, err error) *pro
 	if err == nil {
 		return protocol.NewResponse(protocol.Success, "", h, nil)
 	}
-	if !errors.Is(err, landing.ErrStale) {
+	if !errors.Is(err, landing.ErrStale) && errcode.ReasonOf(err) != errcode.ShortOfSpace { // these only wait
 		l.counters.Refused.Add(1)
 	}
 	return errcode.Response(storeError(err), h)

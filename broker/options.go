@@ -95,6 +95,8 @@ type Options struct {
 	Gate Gate // stands between every door and the log; nil: all that fits is stored
 	// DeleteTopic (may be nil) takes the place of Gate.DeleteTopic in a broker without a Gate.
 	DeleteTopic func(topic string, remove func() error) error
+	// AdmitForwarded (may be nil) returns the response to a sidecar that has to keep the messages of a topic for now, or nil.
+	AdmitForwarded func(topic string) error
 	// Screen (may be nil) checks the messages of RocketMQ producers before they are stored.
 	Screen Screen
 	// OnDropped (may be nil) is called for each one-way send that is not stored. It must not block.

@@ -41,6 +41,8 @@ type producePath struct {
 	deleting    sync.RWMutex                                  // locked while the spool deletes a topic; see deletion.go
 	deleteTopic func(topic string, remove func() error) error // Options.DeleteTopic
 
+	admitForwarded func(topic string) error // Options.AdmitForwarded
+
 	deduplicate bool // Options.Deduplicate
 	replicated  bool
 	elected     bool // Replication.Elected

@@ -43,6 +43,9 @@ func (u *unloading) run() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := u.backpressure(topic.Name); err != nil {
+		return err
+	}
 	u.topic, u.queueID = topic.Name, queueID
 	u.origin = u.originFor(u.conn, h.Edge)
 	if h.Compression == "" {

@@ -8,7 +8,17 @@ import (
 )
 
 // ConsoleSource returns the parts that the console shows.
-func (s *Sidecar) ConsoleSource() *source.Sidecar {
+func (s *Sidecar) ConsoleSource() *source.Sidecar { return s.consoleSource() }
+
+// ConsoleSource returns the parts that the console shows, or nil if the broker has never had routes.
+func (r *Router) ConsoleSource() *source.Sidecar {
+	if p := r.parts.Load(); p != nil {
+		return p.consoleSource()
+	}
+	return nil
+}
+
+func (s *forwarding) consoleSource() *source.Sidecar {
 	return &source.Sidecar{
 		Store: s.engine.Queries(), Letters: s.letters, Gaps: s.streams.Gaps,
 		Lanes: func(topics []string) []status.Lane { return s.monitor.Estimate(s.lanes.StatusOf(topics)) },

@@ -34,6 +34,8 @@ type forwarding struct {
 	lanes   *lanes.Set
 	monitor *status.Monitor
 	expiry  *expiry.Judge // nil in a broker
+
+	unrouted unroutedTopics
 	// lacksAutoCreate says that the engine may not create the topics of gap records and notices by itself.
 	lacksAutoCreate bool
 
@@ -60,6 +62,10 @@ func (s *forwarding) laneOptions(o Options) lanes.Options {
 		Streams: s.streams, Policy: s.policy, GaveUp: s.streams.GaveUp, Letters: s.letters, Defer: s.letters.Defer,
 		Reject: s.letters.Reject, LeftoverSpace: s.letters.HasLeftoverSpace, Ledger: s.edge.Ledger, CopyAt: s.edge.CopyAt,
 		Accepted: func() int64 { return s.engine.Totals().Stored },
+		HasTopic: func(topic string) bool {
+			_, exists := s.engine.Topics().Get(topic)
+			return exists
+		},
 		Report: func() (health.List, undelivered.Summary) {
 			r := s.monitor.Snapshot()
 			return r.Health, r.Remaining()

@@ -1,6 +1,9 @@
 package sidecar
 
 import (
+	"slices"
+
+	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -19,6 +22,9 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 	routes.Dropped, routes.Expiry, routes.Commands = s.streams.Dropped, s.streams, s.expiry
 	routes.Barrier, routes.Independent = s.topics.barrier, s.topics.counts.keys.IsOriginQueue
 	routes.TakesCommands = func(upstream string) bool { return s.downlinks.TakesCommands(upstream) }
+	routes.Fetches = func(upstream string) bool {
+		return slices.ContainsFunc(s.downlinks.Status(), func(d downlink.Status) bool { return d.Upstream == upstream && d.State != downlink.Offline })
+	}
 	s.lanes, err = lanes.New(routes, sp)
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -107,16 +108,19 @@ func (p *routerParts) openParts(o Options) (err error) {
 	}
 	routes := p.laneOptions(o)
 	routes.InBroker = p.edge.ID()
+	routes.Period = func(q *spool.Queue, from, to int64) (first, last time.Time) { return p.space.periods.of(q, from, to) }
 	if p.lanes, err = lanes.New(routes, p.spool); err != nil {
 		return err
 	}
 	if err := p.streams.Attach(gapPublisher{p.engine, p.ensureTopic}); err != nil {
 		return err
 	}
+	p.unrouted.open(&p.forwarding, o.Logger)
 	p.space = openSpaceWatch(&p.forwarding, o)
 	p.monitor = status.New(status.Sources{
 		Edge: p.edge.ID(), Spool: p.spool, Lanes: p.lanes, Streams: p.streams.Status, DeadLetters: p.letters.Status,
-		Health: health.List(nil), // the broker's report has those of the store and of the Router
+		Unrouted: p.unrouted.list,
+		Health:   health.List(nil), // the broker's report has those of the store and of the Router
 	})
 	return nil
 }
@@ -210,10 +214,27 @@ func (r *Router) DeleteTopic(topic string, remove func() error) error {
 	return p.streams.DeleteTopic(topic, remove)
 }
 
+// AdmitForwarded is for broker.Options.AdmitForwarded. It makes sidecars keep the messages of routes that are behind,
+// while the store is short of space.
+func (r *Router) AdmitForwarded(topic string) error {
+	if p := r.parts.Load(); p != nil {
+		return p.space.backlogs.admit(topic)
+	}
+	return nil
+}
+
 // Status reports on the routes, or returns nil if the broker has never had any. The caller must not change its lists.
 func (r *Router) Status() *status.Report {
 	if p := r.parts.Load(); p != nil {
 		return p.monitor.Snapshot()
+	}
+	return nil
+}
+
+// Forwarding returns an error while a route has a backlog that does not move.
+func (r *Router) Forwarding() error {
+	if p := r.parts.Load(); p != nil {
+		return p.monitor.Forwarding()
 	}
 	return nil
 }

@@ -3,40 +3,29 @@ package sidecar
 import (
 	"context"
 	"fmt"
-	"maps"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/storage/state"
-	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 )
 
-var (
-	backlogAtRisk = health.Kind{Code: "backlog-at-risk", Severity: health.Degraded,
-		Fix: "Get the upstream to accept the backlog, or give the broker more space. A full broker deletes its oldest messages, sent or not."}
-	backlogDeleted = health.Kind{Code: "backlog-deleted", Severity: health.Degraded, Leftover: true,
-		Fix: "'sluice gaps' lists them. Send them again if they are needed, and give the broker more space; then run 'sluice status dismiss routes'."}
-)
+var backlogDeleted = health.Kind{Code: "backlog-deleted", Severity: health.Degraded, Leftover: true,
+	Fix: "'sluice gaps' lists them. Once the route works, send them again with 'sluice upstream replay' at their edges, " +
+		"which also repeats later messages. Then run 'sluice status dismiss routes'."}
 
-const (
-	// deletedSubject is the subject of backlogDeleted.
-	deletedSubject = "routes"
-	// riskDivisor sets the part of a broker's space from which a backlog is reported. A store can have as few as three
-	// segments and deletes ahead of need, so a half could come too late.
-	riskDivisor = 3
-)
+// deletedSubject is the subject of backlogDeleted.
+const deletedSubject = "routes"
 
-// A spaceWatch reports the backlogs that a broker's lack of space threatens or has deleted. A broker has no admission
-// control for its routes, because one stalled database must not stop a whole fleet.
+// A spaceWatch follows a broker's space for its routes, and reports what a lack of it has deleted.
 type spaceWatch struct {
 	*forwarding
-	risks atomic.Pointer[health.List]
+	backlogs backlogWatch
+	periods  unsentPeriods
 
 	saving    longlock.Mutex
 	file      *state.File
@@ -55,58 +44,42 @@ func openSpaceWatch(f *forwarding, o Options) *spaceWatch {
 		o.Logger.Warn("cannot read which losses were dismissed; reporting all again", "err", err)
 	}
 	w.dismissed.Store(min(saved.Messages, w.deleted()))
-	w.measure()
+	w.backlogs.forwarding, w.backlogs.broker = f, o.Name
+	w.periods.spool, w.periods.log, w.periods.byQueue = f.spool, o.Logger, map[*spool.Queue][]period{}
+	w.backlogs.measure()
+	f.spool.HoldBy(w.beforeDeletion)
 	return w
+}
+
+// beforeDeletion is a spool.Holder that never objects. It has work only if the store has filled faster than run follows.
+func (w *spaceWatch) beforeDeletion(before int64) error {
+	if w.backlogs.latest.Load().oldest < before {
+		w.periods.scan(before)
+	}
+	return nil
 }
 
 // run follows the store until ctx ends.
 func (w *spaceWatch) run(ctx context.Context) {
-	ticker := w.spool.Activity().NewTicker(time.Second)
+	ticker := w.spool.Activity().NewTicker(measureInterval)
 	defer ticker.Stop()
 	for {
 		w.streams.Follow()
 		w.lanes.RecordDeletions()
-		w.measure()
+		if len(w.settings.Load().Lanes) > 0 { // without routes, a broker's topics are for consumers
+			w.unrouted.logNew(ctx)
+		}
+		w.backlogs.measure()
+		if len(w.backlogs.latest.Load().atRisk()) > 0 {
+			begin, _, _ := w.spool.Extent()
+			w.periods.scan(begin + 2*w.spool.SegmentBytes())
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.Next():
 		}
 	}
-}
-
-// measure finds the upstreams whose oldest unsent message is far from the log's end. All that was stored after it
-// counts, also in other topics, because only the oldest segment can be deleted.
-func (w *spaceWatch) measure() {
-	_, end, _ := w.spool.Extent()
-	capacity := w.spool.Stats().BacklogCapacity
-	oldest := map[string]int64{}
-	for q := range w.spool.Queues() {
-		for _, c := range q.Cursors() {
-			at, waits := w.logOffset(c)
-			if other, known := oldest[c.Name()]; waits && (!known || at < other) {
-				oldest[c.Name()] = at
-			}
-		}
-	}
-	var risks health.List
-	for _, name := range slices.Sorted(maps.Keys(oldest)) {
-		if kept := w.spool.RecordBytes(oldest[name], end); capacity > 0 && kept > capacity/riskDivisor {
-			risks.Addf(backlogAtRisk, name, "the backlog for upstream %s keeps %s, and the broker's store can hold about %s", name, units.Size(kept), units.Size(capacity))
-		}
-	}
-	w.risks.Store(&risks)
-}
-
-// logOffset returns where the first stored message lies that a cursor has not passed.
-func (w *spaceWatch) logOffset(c *spool.Cursor) (at int64, ok bool) {
-	q := c.Queue()
-	from := max(c.Offset(), q.Min())
-	if from >= q.DispatchedMax() {
-		return 0, false
-	}
-	_, at, err := w.spool.Measure(q, from, from+1)
-	return at, err == nil
 }
 
 // deleted returns the messages that a lack of space has cost since the store was created.
@@ -116,9 +89,19 @@ func (w *spaceWatch) deleted() int64 { return w.streams.LostTo(streams.StoreFull
 func (w *spaceWatch) Problems() []health.Problem {
 	var found health.List
 	if n := w.deleted() - w.dismissed.Load(); n > 0 {
-		found.Addf(backlogDeleted, deletedSubject, "the broker has deleted %d messages for lack of space before its routes had sent them", n)
+		found.Addf(backlogDeleted, deletedSubject, "the broker has deleted %d messages for lack of space before its routes had sent them%s", n, w.periodOf(n))
 	}
-	return append(found, *w.risks.Load()...)
+	return append(found, w.backlogs.Problems()...)
+}
+
+// periodOf returns the end of a sentence about the latest deleted messages. A sum that an earlier release has not
+// kept up covers too few of them.
+func (w *spaceWatch) periodOf(messages int64) string {
+	p := w.streams.DeletedPeriod()
+	if p.Messages < messages || p.StoredFrom.IsZero() {
+		return ""
+	}
+	return "; replay from " + p.StoredFrom.Format(time.RFC3339)
 }
 
 // DismissProblems implements health.Dismisser.
@@ -133,5 +116,6 @@ func (w *spaceWatch) DismissProblems(subject string) (dismissed int, err error) 
 		return 0, fmt.Errorf("cannot save the dismissal: %w", err)
 	}
 	w.dismissed.Store(all)
+	_ = w.streams.ResetDeletedPeriod() // otherwise the next period begins too early, which is safe
 	return 1, nil
 }

@@ -28,7 +28,7 @@ const topicInterval = 2 * time.Second
 type topicKeeper struct {
 	counts   queueCounts
 	growth   queueGrowth
-	unrouted unroutedTopics
+	unrouted *unroutedTopics
 	log      *slog.Logger
 }
 
@@ -52,7 +52,8 @@ func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
 		order: func(topic string) streams.Order { return s.streams.Of(topic).Policy().Order },
 	}
 	k.growth.start()
-	k.unrouted = unroutedTopics{sidecar: s, log: o.Logger, logged: map[string]bool{}}
+	k.unrouted = &s.unrouted
+	k.unrouted.open(&s.forwarding, o.Logger)
 	return err
 }
 

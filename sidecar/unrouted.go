@@ -5,8 +5,10 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -18,13 +20,17 @@ const maxUnroutedLogged = 100
 
 // unroutedTopics finds the topics whose messages nothing forwards or consumes.
 type unroutedTopics struct {
-	sidecar *Sidecar
-	log     *slog.Logger
-	read    sync.Map // names of the topics that HTTP or MQTT clients have read since the start
+	parts *forwarding
+	log   *slog.Logger
+	read  sync.Map // names of the topics that HTTP or MQTT clients have read since the start
 
 	// Owned by the caller of logNew.
 	logged  map[string]bool
 	checked int64 // the dispatched log offset at the last look
+}
+
+func (u *unroutedTopics) open(parts *forwarding, log *slog.Logger) {
+	u.parts, u.log, u.logged = parts, log, map[string]bool{}
 }
 
 // noteReader records that a client of the HTTP or MQTT input reads a topic.
@@ -32,14 +38,14 @@ func (u *unroutedTopics) noteReader(topic string) {
 	if _, known := u.read.Load(topic); known {
 		return
 	}
-	if t, ok := u.sidecar.engine.Topics().Get(topic); ok {
+	if t, ok := u.parts.engine.Topics().Get(topic); ok {
 		u.read.Store(t.Name, nil)
 	}
 }
 
 // list returns the unrouted topics by name. It does not wait for the disk.
 func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
-	s, retained := u.sidecar, map[string]int64{}
+	s, retained := u.parts, map[string]int64{}
 	delayed := s.engine.Delays().PendingByTopic()
 	for q := range s.spool.Queues() {
 		// Forwarders, orphaned backlogs and retain_for groups all have cursors.
@@ -52,16 +58,30 @@ func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
 	for topic, n := range delayed {
 		retained[topic] += n
 	}
-	settings := s.Settings()
 	for _, topic := range slices.Sorted(maps.Keys(retained)) {
-		if !lanes.Forwarded(topic) || message.IsSystemTopic(topic) || topic == streams.GapTopic {
+		if !s.isOfApplications(topic) {
 			continue
 		}
 		if _, read := u.read.Load(topic); !read && len(s.lanes.Readers(topic)) == 0 && !s.engine.HasConsumers(topic) {
-			found = append(found, status.UnroutedTopic{Topic: topic, Messages: retained[topic], Local: settings.local(topic, s.edge.ID())})
+			found = append(found, status.UnroutedTopic{Topic: topic, Messages: retained[topic], Local: s.isLocal(topic)})
 		}
 	}
 	return found
+}
+
+// inBroker reports whether the parts are those of a Router.
+func (s *forwarding) inBroker() bool { return s.expiry == nil }
+
+// isOfApplications is false for the topics that Sluice fills by itself.
+func (s *forwarding) isOfApplications(topic string) bool {
+	isCopy := s.inBroker() && strings.HasPrefix(topic, message.LightQueuePrefix)
+	return lanes.Forwarded(topic) && !message.IsSystemTopic(topic) && topic != streams.GapTopic && !isCopy
+}
+
+// isLocal reports whether a topic is meant for consumers, which may come later. Those of a broker include its edges.
+func (s *forwarding) isLocal(topic string) bool {
+	isForEdges := s.inBroker() && lookup.IsCommandTopic(topic)
+	return isForEdges || s.settings.Load().local(topic, s.edge.ID())
 }
 
 // local reports whether the settings show that a topic is meant for consumers on this host.
@@ -71,7 +91,7 @@ func (s Settings) local(topic, edge string) bool {
 
 // logNew logs each unrouted topic once. Calls must not overlap.
 func (u *unroutedTopics) logNew(ctx context.Context) {
-	dispatched := u.sidecar.spool.Dispatched()
+	dispatched := u.parts.spool.Dispatched()
 	if dispatched == u.checked || len(u.logged) == maxUnroutedLogged {
 		return
 	}

@@ -53,7 +53,8 @@ func (s *Spool) DiskFull() bool { return s.retention.DiskFull() }
 // A Holder (retention hook) is asked before the records before a log offset are deleted. An error keeps
 // them and says why. The question is repeated within seconds, so the Holder can meanwhile append copies
 // of the records that it needs, with Batch.UseReserve or ReplaceOlder. Those are durable before the
-// originals are deleted. A Holder must not block or call the Spool, because an append may be waiting for it.
+// originals are deleted. An append may be waiting for a Holder, so it must not block. It may read the log with
+// EachRecord and look up queues and cursors, but not call the Spool otherwise.
 type Holder func(before int64) error
 
 // HoldBy adds a Holder.

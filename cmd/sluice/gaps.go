@@ -64,7 +64,7 @@ func printGaps(out io.Writer, report ledger.Gaps) error {
 		return printLine(out, "no gaps")
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "GAP\tTIME\tSTREAM\tQUEUE\tOFFSETS\tMESSAGES\tBYTES\tCAUSE\tMISSED BY")
+	fmt.Fprintln(w, "GAP\tTIME\tSTREAM\tQUEUE\tOFFSETS\tMESSAGES\tBYTES\tCAUSE\tMISSED BY\tSTORED")
 	for _, g := range report.Gaps {
 		number, queue, offsets, reader := "open", "-", "-", cmp.Or(g.Upstream, "-")
 		if g.Number > 0 {
@@ -82,8 +82,8 @@ func printGaps(out io.Writer, report ledger.Gaps) error {
 		if g.Group != "" {
 			reader = "group " + g.Group
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", number, g.Time.Format(time.RFC3339), printable(g.Stream), printable(queue), offsets,
-			givenUp(g.Count, g.Arrived), countOrUnknown(g.Bytes), printable(string(g.Cause)), printable(reader))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", number, g.Time.Format(time.RFC3339), printable(g.Stream), printable(queue), offsets,
+			givenUp(g.Count, g.Arrived), countOrUnknown(g.Bytes), printable(string(g.Cause)), printable(reader), storedPeriod(&g))
 	}
 	fmt.Fprintln(w, "\nIN ALL\tCAUSE\tMESSAGES\tBYTES")
 	for _, stream := range slices.Sorted(maps.Keys(report.Lost)) {
@@ -93,6 +93,14 @@ func printGaps(out io.Writer, report ledger.Gaps) error {
 		}
 	}
 	return w.Flush()
+}
+
+// storedPeriod returns when the messages of a gap were stored, rounded outwards to seconds.
+func storedPeriod(g *ledger.Gap) string {
+	if g.StoredFrom.IsZero() {
+		return "unknown"
+	}
+	return g.StoredFrom.Format(time.RFC3339) + " to " + g.StoredTo.Add(time.Second-1).Format(time.RFC3339)
 }
 
 func givenUp(messages, arrived int64) string {

@@ -53,7 +53,7 @@ func newStatus(stdio streams) *cobra.Command {
 	cmd.Flags().BoolVarP(&s.watch, "watch", "w", false, "refresh the report until interrupted")
 	cmd.Flags().BoolVar(&s.drain, "until-drained", false, "watch until no message is undelivered; exit with 1 if the rest needs an operator")
 	cmd.Flags().BoolVar(&s.check, "check", false, "exit with 1 unless the status is ok or standby")
-	cmd.Flags().BoolVar(&s.view.All, "all", false, "show all rows of each table, not only the first ten")
+	cmd.Flags().BoolVar(&s.view.All, "all", false, "show all rows of each table, not only the first ten, and more problems of each kind")
 	durationVar(cmd, &s.interval, "interval", time.Second, "the pause between two reports; 5s with --edge")
 	cmd.MarkFlagsMutuallyExclusive("watch", "check")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

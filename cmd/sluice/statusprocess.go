@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -25,10 +27,17 @@ func awaitStatus(ctx context.Context, ctl *controlFlags) (*monitor.Report, error
 	const limit, pause = 3 * time.Second, 50 * time.Millisecond
 	for began := time.Now(); ; {
 		r, err := fetchStatus(ctx, ctl)
-		if err != nil || !r.Health.Has(health.Starting) || time.Since(began) > limit || !wake.Sleep(ctx, pause) {
+		if err != nil || !isStarting(r) || time.Since(began) > limit || !wake.Sleep(ctx, pause) {
 			return r, err
 		}
 	}
+}
+
+// isStarting reports whether a first contact with a peer has neither succeeded nor failed.
+func isStarting(r *monitor.Report) bool {
+	routes := r.Forwarding()
+	verifying := routes != nil && slices.ContainsFunc(routes.Upstreams, func(u status.Upstream) bool { return u.Verifying })
+	return verifying || r.Health.Has(health.Starting)
 }
 
 // checkStatus returns an error unless the process serves without problems or is a slave that follows its master.
@@ -46,7 +55,7 @@ func renderStatus(r *monitor.Report, view *status.View) string {
 		out.WriteString(view.Render(r.Sidecar))
 	} else {
 		fmt.Fprintf(&out, "Status   %s (%s)\n", r.Status, strings.Join(r.Roles, ", "))
-		out.WriteString(r.Health.Render(r.Problems))
+		out.WriteString(view.RenderProblems(r.Health, r.Problems))
 	}
 	if r.Broker != nil {
 		out.WriteString("\n" + renderBroker(r.Broker))
@@ -78,6 +87,9 @@ func renderBroker(b *monitor.Broker) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "Broker   %s, %s; topics %d, groups %d, connections %d\n",
 		printable(b.Name), b.Status, b.Topics-b.SystemTopics, b.Groups-b.SystemGroups, b.Connections)
+	if b.Edges != nil {
+		fmt.Fprintf(&out, "Edges    %s\n", edgeSummary(b.Edges))
+	}
 	fmt.Fprintf(&out, "Traffic  in %d (%s), out %d (%s), rejected %d, denied %d\n",
 		b.MessagesIn, status.Size(b.BytesIn), b.MessagesOut, status.Size(b.BytesOut), b.Rejected, b.Denied)
 	fmt.Fprintf(&out, "Waiting  group lag %d, dead letters %d, delayed %d, half messages %d\n", b.Lag, b.DeadLetters, b.Delayed, b.HalfMessages)
@@ -86,4 +98,24 @@ func renderBroker(b *monitor.Broker) string {
 		fmt.Fprintf(&out, "         %s of messages; the rest is reserved\n", status.Size(b.Spool.Bytes-b.Spool.ReservedBytes))
 	}
 	return out.String()
+}
+
+// edgeSummary says how many edges need attention, the most urgent causes, and what waits at the edges.
+func edgeSummary(t *fleet.Totals) string {
+	const maxCauses = 3
+	line := fmt.Sprintf("listed %d, undelivered there %d, needing attention %d", t.Edges, t.Undelivered, t.Attention)
+	var causes []string
+	for _, c := range t.Causes[:min(len(t.Causes), maxCauses)] {
+		causes = append(causes, fmt.Sprintf("%s %d", printable(c.Code), c.Edges))
+	}
+	if len(causes) > 0 {
+		line += " (" + strings.Join(causes, ", ") + ")"
+	}
+	if t.Unreported > 0 {
+		line += fmt.Sprintf(", not reporting to this broker %d", t.Unreported)
+	}
+	if t.Attention+t.Unreported > 0 {
+		line += "; see 'sluice edge list'"
+	}
+	return line
 }

@@ -43,7 +43,7 @@ type Status struct {
 
 var (
 	downlinkOffline = health.Kind{Code: "downlink-offline", Severity: health.Degraded,
-		Fix: "Check the upstream, that the topic or stream exists, and that the user may subscribe to it. A pattern needs a user that may list the cluster."}
+		Fix: "Check the upstream, that the topic or stream exists, and that the user may subscribe to it."}
 	downlinkBlocked = health.Kind{Code: "downlink-blocked", Severity: health.Degraded,
 		Fix: "Make room in the local topic's stream. Messages wait upstream."}
 )
@@ -56,6 +56,9 @@ func (s Status) Problems() []health.Problem {
 	p := downlinkBlocked.Problemf(s.Name, "downlink %s is %s%s", s.Name, s.State, health.Because(s.LastError))
 	if s.State != Blocked {
 		p.Kind, p.Failure, p.Reason = downlinkOffline, cmp.Or(s.LastError, string(s.State)), s.reason
+	}
+	if s.State != Blocked && s.Topics != nil {
+		p.Fix += " A pattern needs a user that may list the cluster."
 	}
 	return health.List{p}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -86,7 +87,7 @@ func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset i
 
 	stallAfter := t.entry.scheduler.settings.Load().StallAfter
 	switch {
-	case f.fault != nil: // the lane's state explains it
+	case f.fault != nil, errcode.ReasonOf(r.Err) == errcode.ShortOfSpace: // the lane's state explains it
 		return b
 	case b.paused && time.Since(b.since) < stallAfter:
 		return b

@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // This file has what differs with Options.InBroker. A message leaves a broker as it leaves a sidecar that has
@@ -71,7 +72,7 @@ func (f *forwarder) skipDeletedLocked(ctx context.Context) error {
 }
 
 // RecordDeletions has the routes of a broker record the messages that its retention has deleted before they were
-// sent. It does not wait for that. Without it, a route that waits for its upstream records them only afterwards.
+// sent. It waits only for the records of orphans. Without it, a route that waits for its upstream records them only afterwards.
 func (s *Set) RecordDeletions() {
 	for _, forwarders := range s.activeLanes() {
 		for _, f := range forwarders {
@@ -79,5 +80,42 @@ func (s *Set) RecordDeletions() {
 				f.wake()
 			}
 		}
+	}
+	if !s.operating.TryLock() { // an operator may be dealing with the orphans, and the next call looks again
+		return
+	}
+	defer s.operating.Unlock()
+	for c := range s.cursors() {
+		if c.Offset() < c.Queue().Min() && s.isOwedOrphan(c) {
+			s.recordOrphanDeletion(c)
+		}
+	}
+}
+
+// isOwedOrphan reports whether a cursor has no route, and nobody has given up its messages. The caller holds operating.
+func (s *Set) isOwedOrphan(c *spool.Cursor) bool {
+	topic := c.Queue().Topic()
+	_, isRetiring := s.retiring[laneKey{c.Name(), topic}]
+	return !isRetiring && topic != streams.GapTopic && !s.plan.Load().rules.join(c.Name(), topic)
+}
+
+// recordOrphanDeletion is skipDeletedLocked for a cursor without a forwarder.
+func (s *Set) recordOrphanDeletion(c *spool.Cursor) {
+	q := c.Queue()
+	gap := streams.Gap{Topic: q.Topic(), Queue: q.ID(), From: c.Offset(), To: q.Min(), Cause: streams.StoreFull, Upstream: c.Name()}
+	s.addPeriod(&gap, q)
+	log := s.o.Logger.With("upstream", c.Name(), "topic", q.Topic(), "queue", q.ID(), "from", gap.From, "to", gap.To)
+	if err := s.o.Streams.Lost(context.Background(), gap); err != nil {
+		log.Debug("cannot record deleted messages of an orphaned backlog; retrying", "err", err)
+		return
+	}
+	log.Error("messages of an orphaned backlog were deleted for lack of space")
+	c.Advance(gap.To)
+}
+
+// addPeriod says in the gap of a broker's deletion when its messages were stored.
+func (s *Set) addPeriod(gap *streams.Gap, q *spool.Queue) {
+	if s.o.Period != nil && gap.Cause == streams.StoreFull {
+		gap.StoredFrom, gap.StoredTo = s.o.Period(q, gap.From, gap.To)
 	}
 }

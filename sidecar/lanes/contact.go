@@ -20,6 +20,7 @@ type contact struct {
 	news atomic.Bool // an operator has changed something or an outage has ended, so the next report goes soon
 
 	pending     bool  // no verification has ended, and no batch was acknowledged
+	responded   bool  // the server has responded to a verification or a batch
 	err         error // of the last verification; an acknowledged batch clears it
 	failedSince time.Time
 	successes   int64 // of the scheduler, at the last verification
@@ -94,11 +95,14 @@ func (s *scheduler) verify(sender *sender, topics []string) (err error) {
 	idle := s.outage == nil && (sender.contact.pending || successes == sender.contact.successes)
 	sender.contact.successes = successes
 	s.mu.Unlock()
+	responded := false
 	if sender.Verify != nil && len(topics) > 0 && idle {
 		err = sender.Verify(sender.life, topics[0])
+		responded = err == nil && !sender.VerifyOnlyConnects
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	sender.contact.responded = sender.contact.responded || responded
 	if len(topics) == 0 {
 		sender.contact.rejection = nil
 	}

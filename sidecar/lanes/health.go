@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 
@@ -209,7 +210,9 @@ func (s *scheduler) succeededLocked(e *entry) {
 
 // respondsLocked follows a response that only a working upstream gives.
 func (s *scheduler) respondsLocked() {
-	s.sender.Load().contact.recordLocked(nil)
+	contact := &s.sender.Load().contact
+	contact.responded = true
+	contact.recordLocked(nil)
 	s.endOutageLocked()
 }
 
@@ -227,6 +230,9 @@ func (s *scheduler) followExperimentLocked(e *entry, r forward.Result) {
 	const reservation = time.Second      // in case the entry does not return
 	if r.Err != nil && r.Accepted == 0 { // also in an experiment, or its repeats would take every probe of an outage
 		e.failedAt = time.Now()
+	}
+	if r.Blocked != nil { // a refusal is a response too
+		s.sender.Load().contact.responded = true
 	}
 	if r.Probed != nil && r.Probed.Stored {
 		s.succeededLocked(e)
@@ -303,8 +309,8 @@ func (s *scheduler) failedLocked(t *transmission, err error, blocked *forward.Bl
 func (s *scheduler) escalateLocked(o *outage, u *Upstream) (remedies []forward.Remedy) {
 	var step string
 	switch lasted := time.Since(o.stepsFrom); {
-	case forward.Forbidden(o.err): // the connections work, and the core needs them to call the edge
-		return nil
+	case forward.Forbidden(o.err), errcode.ReasonOf(o.err) == errcode.ShortOfSpace:
+		return nil // the connections work, and the core needs them to call the edge
 	case o.step == 0 && (lasted >= u.FailoverAfter/2 || errors.Is(o.err, forward.ErrUnanswered) && o.failures > 1):
 		o.step, step, remedies = 1, healReconnect, []forward.Remedy{forward.Reconnect}
 	case o.step == 1 && lasted >= u.StallAfter:

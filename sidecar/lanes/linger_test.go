@@ -34,7 +34,7 @@ func TestAllQueuesLeaveOnOneTick(t *testing.T) {
 			}
 			pass(59*time.Second - time.Since(began))
 			want(t, "sent before the tick", s.core.seen().stored, round*queues)
-			want(t, "state", s.lane("0").State, Online)
+			want(t, "state", s.lane("0").State, [...]State{Unverified, Online}[round])
 			pass(time.Second + 10*time.Millisecond)
 			want(t, "sent within a round trip of the tick", s.core.seen().stored, (round+1)*queues)
 			pass(time.Second)

@@ -210,7 +210,7 @@ func TestTracesGoOnlyToUpstreamsThatHaveTheTopic(t *testing.T) {
 		s.put(message.TopicTrace, "", 3)
 		s.drained()
 		want(t, "traces", [2]int{len(s.core.of(message.TopicTrace)), other.seen().attempts}, [2]int{3, 0})
-		want(t, "all online", slices.ContainsFunc(s.Status().Lanes, func(l LaneStatus) bool { return l.State != Online }), false)
+		want(t, "a failure", slices.ContainsFunc(s.Status().Lanes, func(l LaneStatus) bool { return l.State.worse(Unverified) }), false)
 	})
 }
 
@@ -237,7 +237,7 @@ func TestDeniedTracesCountAsFiltered(t *testing.T) {
 			s.start()
 			s.put(message.TopicTrace, "", 3)
 			s.drained()
-			want(t, "all online", slices.ContainsFunc(s.Status().Lanes, func(l LaneStatus) bool { return l.State != Online }), false)
+			want(t, "a failure", slices.ContainsFunc(s.Status().Lanes, func(l LaneStatus) bool { return l.State.worse(Unverified) }), false)
 		})
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -17,6 +18,8 @@ var (
 		Fix: "Check the link and the server, or correct the address, credentials, permission or certificate that the error names. Messages wait in the spool."}
 	upstreamStalled = health.Kind{Code: "upstream-stalled", Severity: health.Degraded,
 		Fix: "Check the link and the upstream's own status, or the disk if the error names the spool."}
+	upstreamFull = health.Kind{Code: "upstream-full", Severity: health.Degraded,
+		Fix: "Run 'sluice status' at that broker, which names the route to repair. Messages wait in the spool, and other topics go on."}
 	upstreamQuota = health.Kind{Code: "upstream-quota", Severity: health.Notice,
 		Fix: "If the backlog keeps growing, raise the quota at the upstream or forward less."}
 	backlogPaced = health.Kind{Code: "backlog-paced", Severity: health.Notice,
@@ -49,6 +52,8 @@ func (s Status) Problems() []health.Problem {
 		if _, bad := stateKinds[u.State]; bad && u.State != Blocked { // keys are blocked in a lane
 			reported[u.Name] = u.State
 			found = append(found, u.State.problem(u.Name, "upstream "+u.Name, u.LastError, u.reason))
+		} else if s.awaitsFirstResponse(&u) {
+			found.Addf(health.Starting, u.Name, "upstream %s has not responded yet, and messages wait for it", u.Name)
 		} else if u.LastError == whyPaced {
 			found.Addf(upstreamQuota, u.Name, "upstream %s limits the rate, so messages are sent more slowly", u.Name)
 		} else if u.LastError == whyBacklogPaced && u.Backlog > 0 {
@@ -75,8 +80,19 @@ func (s Status) Problems() []health.Problem {
 	return found
 }
 
+// awaitsFirstResponse reports whether messages wait for an upstream that has never responded, and not only for their batch to fill.
+func (s Status) awaitsFirstResponse(u *UpstreamStatus) bool {
+	const roundTrip = 2 * time.Second
+	return u.State == Unverified && slices.ContainsFunc(s.Lanes, func(l LaneStatus) bool {
+		return l.Upstream == u.Name && l.Backlog > 0 && (u.Verifying || l.OldestAge > l.Linger+roundTrip)
+	})
+}
+
 // problem returns the problem of an upstream or a lane in one of stateKinds.
 func (s State) problem(subject, name, why string, reason protocol.Reason) health.Problem {
+	if reason == errcode.ShortOfSpace {
+		return upstreamFull.Problemf(subject, "%s has to wait%s", name, health.Because(why))
+	}
 	p := stateKinds[s].Problemf(subject, "%s is %s%s", name, s, health.Because(why))
 	if s == Offline {
 		remedy := health.Remedy(why)
@@ -125,9 +141,7 @@ func (s *scheduler) problems() (found health.List) {
 	defer s.mu.Unlock()
 	found = s.cut.problems(s.name)
 	switch c := &s.sender.Load().contact; {
-	case s.outage != nil, c.err != nil: // the upstream is offline
-	case c.pending:
-		found.Addf(health.Starting, s.name, "upstream %s has not responded yet", s.name)
+	case s.outage != nil, c.err != nil, c.pending: // Status.Problems has these
 	case c.rejection != nil && (s.acceptedTopic == "" || s.acceptedTopic == c.rejectedTopic): // else the next report has a better topic
 		found.Addf(reportRejected, s.name, "upstream %s rejects the reports of this edge, so its list of edges lacks them: %v", s.name, c.rejection)
 	}

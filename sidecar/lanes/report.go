@@ -81,6 +81,8 @@ func (e *entry) condition(backlog bool) condition {
 	defer s.mu.Unlock()
 	c, stallAfter := s.conditionLocked(), s.settings.Load().StallAfter
 	switch {
+	case !backlog && s.outage == nil && !s.sender.Load().contact.responded:
+		return condition{state: Unverified, since: s.onlineSince}
 	case !backlog && s.outage == nil:
 		return condition{state: Online, since: s.onlineSince}
 	case !backlog: // none of its own messages is stalled
@@ -110,6 +112,8 @@ func (s *scheduler) conditionLocked() condition {
 		return failedWith(Offline, contact.failedSince, contact.err)
 	case !sender.charges.stoppedAt.IsZero():
 		return failedWith(Throttled, sender.charges.stoppedAt, errBudget)
+	case !contact.responded:
+		return condition{state: Unverified, since: s.onlineSince}
 	}
 	return condition{state: Online, since: s.onlineSince}
 }
@@ -127,6 +131,7 @@ func (s *scheduler) status() UpstreamStatus {
 		Name: s.name, State: c.state, Since: clock.Redate(c.since), LastError: c.why, reason: c.reason, LastAccepted: clock.Redate(s.lastAccepted),
 		Profile: s.profile, Profiles: slices.Compact(profiles), RateLimit: s.limits.Rate, DailyBudget: s.limits.DailyBudget,
 		Linger: s.limits.Linger, UsedToday: used, Healings: maps.Clone(s.healings), Sender: stats, Counts: s.counts,
+		Verifying: s.sender.Load().contact.pending,
 	}
 }
 
@@ -209,12 +214,18 @@ func (s *Set) Status() Status {
 	overdue, backlog := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter }), map[string]int64{}
 	for l, forwarders := range lanes {
 		one := l.status(forwarders, overdue)
+		if one.Backlog == 0 && s.o.HasTopic != nil && !s.o.HasTopic(l.topic) {
+			continue
+		}
 		status.Lanes, backlog[l.upstream] = append(status.Lanes, one), backlog[l.upstream]+one.Backlog
 	}
 	slices.SortFunc(status.Lanes, byUpstreamAndTopic)
 	for _, name := range slices.Sorted(maps.Keys(plan.schedulers)) {
 		u := plan.schedulers[name].status()
 		u.Backlog, u.TransferTo, u.Unreplayable = backlog[name], history[name].Heir, s.unreplayable(plan.schedulers[name].sender.Load().Stats().Ranges)
+		if u.State == Unverified && s.o.Fetches != nil && s.o.Fetches(name) {
+			u.State = Online
+		}
 		u.Waiting = plan.schedulers[name].waiting(lanes, u.Backlog)
 		status.Upstreams = append(status.Upstreams, u)
 	}

@@ -62,10 +62,17 @@ type Options struct {
 	// Ledger returns the ledger that the senders of an upstream use, also for a name that is no longer
 	// configured. Without it, lost messages are not sent again and a rename starts new broker cursors.
 	Ledger func(upstream string) *upstream.Ledger
+	// Period (may be nil) returns times between which the messages in [from, to) of a queue were stored, once a broker has
+	// deleted them. Both are zero if that is unknown.
+	Period func(q *spool.Queue, from, to int64) (first, last time.Time)
 	// CopyAt (may be nil) returns the message.Message.CopyID of the record at a log offset.
 	CopyAt func(logOffset int64) uint64
 	// Commands (may be nil) leaves out the commands whose own time to live is over. They count as filtered.
 	Commands *expiry.Judge
+	// HasTopic (may be nil) is false for a topic that has been deleted, whose lanes the status leaves out.
+	HasTopic func(topic string) bool
+	// Fetches (may be nil) reports whether a downlink gets responses from an upstream.
+	Fetches func(upstream string) bool
 	// TakesCommands (may be nil) reports whether a downlink fetches an upstream's commands.
 	TakesCommands func(upstream string) bool
 	// GaveUp is streams.Table.GaveUp. Without it, a message that was given up just before a crash can look lost.

@@ -270,6 +270,7 @@ func (f *forwarder) recordLossLocked(ctx context.Context) error {
 	}
 	if gap := f.owed.gap; gap.Count > 0 {
 		gap.Topic, gap.Queue, gap.Upstream = f.queue.Topic(), f.queue.ID(), f.lane.upstream
+		f.lane.set.addPeriod(&gap, f.queue)
 		if err := f.lane.set.o.Streams.Lost(ctx, gap); err != nil {
 			return fmt.Errorf("cannot record %d %s messages: %w", gap.Count, gap.Cause, err)
 		}

@@ -13,16 +13,19 @@ type State string
 
 // The states of lanes and upstreams.
 const (
-	Online    State = "online"    // nothing waits, or acknowledgements come
-	Throttled State = "throttled" // held back by the rate, the daily budget, or at the upstream's wish
-	Blocked   State = "blocked"   // messages wait behind one that was refused for good
-	Offline   State = "offline"   // the upstream cannot be reached, or refuses for now
-	Stalled   State = "stalled"   // there is a backlog, and neither acknowledgements nor refusals come
-	DiskFull  State = "disk-full" // the lane must store something to go on, and there is no room
+	Online     State = "online"     // the upstream has responded, and nothing waits or acknowledgements come
+	Unverified State = "unverified" // the upstream has not responded yet, and nothing has failed
+	Throttled  State = "throttled"  // held back by the rate, the daily budget, or at the upstream's wish
+	Blocked    State = "blocked"    // messages wait behind one that was refused for good
+	Offline    State = "offline"    // the upstream cannot be reached, or refuses for now
+	Stalled    State = "stalled"    // there is a backlog, and neither acknowledgements nor refusals come
+	DiskFull   State = "disk-full"  // the lane must store something to go on, and there is no room
 )
 
 // States lists all states, from the best to the worst.
-func States() []State { return []State{Online, Throttled, Blocked, Offline, Stalled, DiskFull} }
+func States() []State {
+	return []State{Online, Unverified, Throttled, Blocked, Offline, Stalled, DiskFull}
+}
 
 // Status is a snapshot of a Set. All lists are sorted by upstream, then topic.
 type Status struct {
@@ -79,6 +82,7 @@ type UpstreamStatus struct {
 	Sender       upstream.Stats   `json:"sender"`                 // reset when the sender is replaced
 	TransferTo   string           `json:"transfer_to,omitempty"`  // the upstream that takes over when this one's lanes go
 	Unreplayable int64            `json:"unreplayable,omitempty"` // possibly lost messages that the spool no longer has
+	Verifying    bool             `json:"verifying,omitempty"`    // the first attempt to reach it has not ended
 	Waiting      Waiting          `json:"waiting,omitzero"`
 	Counts
 

@@ -24,7 +24,7 @@ func (r *Report) WriteMetrics(w io.Writer) error {
 	return writeLaneMetrics(w, r)
 }
 
-// WriteForwardingMetrics writes only the series of upstreams, routes, dead letters and gaps, which a broker has too.
+// WriteForwardingMetrics writes only the series of upstreams, routes, dead letters, gaps and losses, which a broker has too.
 func (r *Report) WriteForwardingMetrics(w io.Writer) error {
 	if err := exposition.Write(w, func(s metrics.Series) { series{s}.gaps(r); series{s}.forwarding(r) }); err != nil {
 		return err
@@ -37,6 +37,10 @@ func (s series) forwarding(r *Report) {
 	s.undelivered(r.Remaining())
 	for _, u := range r.Upstreams {
 		s.with("upstream", u.Name).upstream(u)
+	}
+	s.Count("unrouted_topics", int64(r.Unrouted.Count-r.Unrouted.Local), "Topics with messages that no route forwards and no consumer reads, except local topics.")
+	for _, st := range r.Streams {
+		s.with("stream", st.Name).losses(st)
 	}
 }
 
@@ -57,7 +61,6 @@ func (r *Report) collect(s series) {
 	s.doors(r)
 	brokerstats.CollectDeadLetters(s.Series, brokerstats.Ranking(r.groupLetters))
 	brokerstats.CollectUnacknowledged(s.Series, brokerstats.Rank(ask(r.unacknowledged)))
-	s.Count("unrouted_topics", int64(r.Unrouted.Count-r.Unrouted.Local), "Topics with messages that no route forwards and no consumer reads, except local topics.")
 	for _, st := range r.Streams {
 		s.with("stream", st.Name).stream(st)
 	}
@@ -141,6 +144,9 @@ func (s series) stream(st streams.StreamStatus) {
 	s.Count("stream_accepted_bytes_total", st.AcceptedBytes, "Bytes that the stream accepted.")
 	s.Count("stream_rejected_messages_total", st.Rejected, "Messages that the stream rejected because it was full.")
 	s.Count("stream_unconfirmed_messages_total", st.Unconfirmed, "Stored messages that did not reach the acknowledgement level upstream in time.")
+}
+
+func (s series) losses(st streams.StreamStatus) {
 	lost := map[streams.Cause]streams.Loss{}
 	for _, cause := range causes {
 		lost[cause] = streams.Loss{}

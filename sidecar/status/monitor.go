@@ -10,6 +10,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/observe/storestatus"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/deadletters"
@@ -210,10 +212,20 @@ func (m *Monitor) report(addLanes func(*Report)) *Report {
 		parts = append(parts, input)
 	}
 	for _, link := range r.Downlinks {
-		parts = append(parts, link)
+		if !sharesOutage(link, r.Health) {
+			parts = append(parts, link)
+		}
 	}
 	r.Health = health.Gather(parts...)
 	verdict, reason, lines := r.Health.Summarize()
 	r.Status, r.Reason, r.Problems = Verdict(verdict), reason, lines
 	return r
+}
+
+// sharesOutage reports whether a downlink is offline together with its upstream, whose problem then stands for both.
+// A missing permission is the downlink's own problem.
+func sharesOutage(d downlink.Status, upstreams health.List) bool {
+	isOutage := func(p health.Problem) bool { return p.Subject == d.Upstream && p.Failure != "" }
+	isDenied := errcode.ReasonOf(health.Gather(d).Failure()) == errcode.Denied
+	return d.State == downlink.Offline && !isDenied && slices.ContainsFunc(upstreams, isOutage)
 }

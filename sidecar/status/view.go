@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
@@ -18,7 +19,7 @@ const mostRows = 10
 // A View shows reports to a person. Of several in a row it shows how far the largest
 // backlog among them has drained. The zero value is ready; it is for one goroutine.
 type View struct {
-	All bool // no table is cut short
+	All bool // no table is cut short, and no problem stands for others
 
 	peak int64
 	out  strings.Builder
@@ -32,7 +33,7 @@ func (v *View) Render(r *Report) string {
 		edge = "edge " + r.Edge + ", "
 	}
 	fmt.Fprintf(&v.out, "Status   %s (%sup %s)\n", r.Status, edge, Span(r.Uptime))
-	v.out.WriteString(r.Health.Render(r.Problems))
+	v.out.WriteString(v.RenderProblems(r.Health, r.Problems))
 	v.replication(r.Replication)
 	if r.forwards() {
 		v.backlog(r)
@@ -46,10 +47,7 @@ func (v *View) Render(r *Report) string {
 	if r.Spool.CompressedBytes > 0 {
 		fmt.Fprintf(&v.out, "         with %s of messages in compressed form\n", Size(r.Spool.CompressedBytes))
 	}
-	v.gaps(r)
-	v.upstreams(r)
-	v.lanes(r)
-	v.unrouted(r)
+	v.routes(r)
 	v.streams(r)
 	v.entrances(r)
 	v.doubts(r)
@@ -60,22 +58,31 @@ func (v *View) Render(r *Report) string {
 	return v.out.String()
 }
 
+// RenderProblems returns the lines of a report's problems, or with All a line for each problem that it lists.
+func (v *View) RenderProblems(problems health.List, lines []string) string {
+	if v.All && len(problems) > 0 {
+		return problems.RenderAll()
+	}
+	return problems.Render(lines)
+}
+
 // RenderForwarding returns only the lines about upstreams and routes, which a broker has too.
 func (v *View) RenderForwarding(r *Report) string {
 	v.out.Reset()
 	v.backlog(r)
 	v.undelivered(r.Remaining())
-	v.gaps(r)
-	v.upstreams(r)
-	v.lanes(r)
+	v.routes(r)
 	v.doubts(r)
 	return v.out.String()
 }
 
-func (v *View) gaps(r *Report) {
+func (v *View) routes(r *Report) {
 	if r.Gaps.Records > 0 {
 		fmt.Fprintf(&v.out, "Gaps     %d recorded; see 'sluice gaps'\n", r.Gaps.Records)
 	}
+	v.upstreams(r)
+	v.lanes(r)
+	v.unrouted(r)
 }
 
 func (v *View) backlog(r *Report) {

@@ -29,6 +29,8 @@ type book struct {
 	// Buffering has the topic of each input whose messages wait in memory. It is replaced, never changed.
 	Buffering map[string]string `json:"buffering,omitempty"`
 
+	Deleted DeletedPeriod `json:"deleted,omitzero"`
+
 	Suspended    map[string]map[int32]suspensions `json:"suspended,omitempty"`
 	NextSequence int64                            `json:"next_sequence,omitempty"` // see Suspension
 }
@@ -72,6 +74,9 @@ func (b *book) waiting() []Gap {
 // add accounts for a loss.
 func (b *book) add(g Gap) {
 	b.sum(&g, Loss{g.Count, g.Bytes, g.Arrived})
+	if g.Cause == StoreFull && !g.Again {
+		b.Deleted.add(&g)
+	}
 	if g.Count == g.To-g.From {
 		g.solid = g.Count
 	}

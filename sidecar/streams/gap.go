@@ -61,7 +61,7 @@ type Gap struct {
 	Former bool `json:"former,omitempty"`
 
 	// By the host's wall clock, for show: when messages were first and last given up, and when
-	// the first and the last of them had been stored.
+	// the first and the last of them had been stored. At a broker, StoredFrom is early enough for a replay at their edges.
 	Time       time.Time `json:"time"`
 	Until      time.Time `json:"until"`
 	StoredFrom time.Time `json:"stored_from,omitzero"`
@@ -86,6 +86,9 @@ func (g *Gap) absorb(n *Gap) {
 	g.From, g.To = min(g.From, n.From), max(g.To, n.To)
 	g.Count, g.Bytes, g.Arrived = g.Count+n.Count, g.Bytes+n.Bytes, g.Arrived+n.Arrived
 	g.Until, g.StoredTo = n.Until, n.StoredTo
+	if n.StoredFrom.Before(g.StoredFrom) { // also if it is unknown
+		g.StoredFrom = n.StoredFrom
+	}
 }
 
 // A Loss is the sum of a stream's gaps of one cause, since the store was made. No figure ever falls.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/observe/brokerstats"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/observe/storestatus"
@@ -25,6 +26,8 @@ type Broker struct {
 	brokerstats.Totals
 	Spool  status.Spool      `json:"spool"`
 	Memory []membudget.Usage `json:"memory,omitempty"`
+	// Edges is nil unless the broker is a master that lists edges. Probes leave it out.
+	Edges *fleet.Totals `json:"edges,omitempty"`
 	// Forwarding is nil unless the broker is a master that has or has had routes.
 	Forwarding *status.Report `json:"forwarding,omitempty"`
 }
@@ -75,6 +78,29 @@ func (b *BrokerSource) forwarding() (r *status.Report) {
 		}
 	})
 	return r
+}
+
+// edges sums up the list of edges, or returns nil if that is empty.
+func (b *BrokerSource) edges() (totals *fleet.Totals) {
+	b.use(func(part serving.Broker) {
+		if part.Master == nil {
+			return
+		}
+		if edges := part.Master.Edges().List(); len(edges) > 0 {
+			totals = new(fleet.Sum(fleet.Triage(edges)))
+		}
+	})
+	return totals
+}
+
+// forwardingErr returns an error while a route of the broker has a backlog that does not move.
+func (b *BrokerSource) forwardingErr() (err error) {
+	b.use(func(part serving.Broker) {
+		if part.Router != nil {
+			err = part.Router.Forwarding()
+		}
+	})
+	return err
 }
 
 // withRoutes returns the problems of a broker's store and those of its routes, whose report repeats some of the former.

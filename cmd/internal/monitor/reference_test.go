@@ -60,7 +60,7 @@ var metricSections = []metricSection{
 		"`edge` name at most 20 unless their meaning says otherwise, and none whose value is 0.", []string{"fleet_"}},
 	{"Replication", "", []string{"replica_"}},
 	{"Controller, name server and gateway", "", []string{"controller_", "namesrv_", "gateway_"}},
-	{"Sidecar", "Each forwarded topic has five series for each of its upstreams. The label `group` names at most 100, as at a broker.", []string{""}},
+	{"Sidecar", "A broker with routes has the series of upstreams, routes, dead letters, gaps and dropped messages too.\nEach forwarded topic has five series for each of its upstreams. The label `group` names at most 100, as at a broker.", []string{""}},
 }
 
 // fullReport returns a report of all roles that has a series of every metric.

@@ -90,6 +90,9 @@ func (m *Monitor) report(from *Sources, detail brokerstats.Detail) *Report {
 		store.Health = withRoutes(store.Health, routes)
 		verdict, _, _ := store.Health.Summarize()
 		r.Broker = &Broker{Name: from.Broker.name, Status: status.Verdict(verdict), Totals: reading.Totals, Spool: status.Spool(store.Spool), Forwarding: routes}
+		if detail == brokerstats.Lag { // metrics have series of their own
+			r.Broker.Edges = from.Broker.edges()
+		}
 		if from.Broker.memory != nil {
 			r.Broker.Memory = from.Broker.memory()
 		}
@@ -143,7 +146,7 @@ func (m *Monitor) Line() string {
 		line = fmt.Sprintf("%s, %s; %s", s.Role, s.State, line)
 	}
 	var sentences []string
-	for _, p := range r.Health[:min(len(r.Health), maxProblems)] {
+	for _, p := range r.Health[:min(len(r.Problems), maxProblems)] {
 		sentences = append(sentences, p.Explain().Sentence)
 	}
 	line += health.Because(strings.Join(sentences, "; "))

@@ -62,10 +62,15 @@ func (m *Monitor) probe(role string, query url.Values) error {
 		return m.readyAsReplica()
 	}
 	err := m.ready(role)
-	if err == nil && role == RoleSidecar && query.Has("forwarding") {
-		err = m.Sources.Sidecar().Forwarding()
+	switch {
+	case err != nil || !query.Has("forwarding"):
+		return err
+	case role == RoleSidecar:
+		return m.Sources.Sidecar().Forwarding()
+	case role == RoleBroker:
+		return m.Sources.Broker.forwardingErr()
 	}
-	return err
+	return nil
 }
 
 type readiness struct {

@@ -68,6 +68,7 @@ func (n *Node) newBrokerService(c *configs.Config, o broker.Options, store *spoo
 	routes := !c.Has(configs.RoleSidecar)
 	if routes {
 		o.DeleteTopic = func(topic string, remove func() error) error { return part.Router.DeleteTopic(topic, remove) }
+		o.AdmitForwarded = func(topic string) error { return part.Router.AdmitForwarded(topic) }
 	}
 	b, err := broker.New(o, store)
 	if err != nil {

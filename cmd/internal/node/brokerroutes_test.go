@@ -138,7 +138,7 @@ func TestReloadGivesABrokerItsFirstRoute(t *testing.T) {
 				t.Errorf("want the edge as the origin and the broker as the sender, have %q", headers)
 			}
 		}
-		core.expectProblems()
+		core.expectProblems("unrouted-topic")
 		core.expectControl("GET", "/metrics", http.StatusOK, `sluice_lane_forwarded_messages_total{upstream="lake"} 2`)
 
 		must(t, core.change(""))
@@ -273,6 +273,9 @@ func TestDeletedTopicLeavesAGapAtABrokersRoute(t *testing.T) {
 		core.start(kafkaRoute(core.kafka)).send("demo", "a", "b", "c")
 		conn := connect(t, client.Options{Network: core.network})
 		must(t, admin.DeleteTopic(t.Context(), conn, core.Addr(node.Broker), "demo"))
+		if _, text := core.control("GET", "/v1/upstreams"); strings.Contains(text, `"topic":"demo"`) {
+			t.Errorf("the status still has the topic: %s", text)
+		}
 		core.kafka.Restart()
 		core.send("demo", "new")
 		core.expectAtKafka("new")

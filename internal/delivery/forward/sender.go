@@ -57,6 +57,8 @@ type Features struct {
 	// Verify returns nil if the upstream is known to work. It may answer from memory. Calls must not overlap with
 	// each other or with reports.
 	Verify func(ctx context.Context, topic string) error
+	// VerifyOnlyConnects says that Verify succeeds without a response, because the server would store any request.
+	VerifyOnlyConnects bool
 	// AskTime lets the upstream tell its time to the Link. It is nil unless a server of the kind can do so without
 	// getting a message. It fails only where a batch for the topic would fail too.
 	AskTime func(ctx context.Context, topic string) error

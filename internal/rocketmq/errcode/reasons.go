@@ -23,6 +23,8 @@ const (
 	ReadOnlyReplica protocol.Reason = "read-only-replica"
 	// HostListed refuses the join of a host that the core has listed, so that an operator can admit it.
 	HostListed protocol.Reason = "host-listed"
+	// ShortOfSpace asks a sidecar to keep one topic's messages until the broker's route for it has caught up.
+	ShortOfSpace protocol.Reason = "short-of-space"
 )
 
 // ReasonHeader is protocol.FieldReason in an HTTP response.

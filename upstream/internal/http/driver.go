@@ -108,7 +108,8 @@ func (d *Driver) Features() forward.Features {
 	features := forward.Features{
 		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.client.pool.link,
 		Probe: d.probe, Verify: d.verify, Replays: !d.url.Input,
-		CursorSuffices: func() bool { return !d.mayKeepCursors() },
+		VerifyOnlyConnects: !d.mayKeepCursors() && d.client.pool.tls == nil,
+		CursorSuffices:     func() bool { return !d.mayKeepCursors() },
 	}
 	if d.url.Input { // every response has a date, but no other server gets a request without messages
 		features.AskTime = func(ctx context.Context, _ string) error { return d.probe(ctx) }

@@ -6,6 +6,9 @@ import (
 	"errors"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -16,14 +19,25 @@ func (s *Driver) cursorName(n *forward.Note, topic string) protocol.OpenLandingR
 
 // openCursor asks for the cursor of a source, which fences all its earlier requests. former, if not empty, is the
 // name that the cursor had; see protocol.FieldFormerCursor.
-func (c *brokerConn) openCursor(ctx context.Context, n *forward.Note, topic, former string) (cursor forward.Cursor, err error) {
+func (c *brokerConn) openCursor(ctx context.Context, n *forward.Note, topic, former string) (forward.Cursor, error) {
+	opened, err := c.requestCursor(ctx, n, topic, former)
+	return opened.Cursor, err
+}
+
+// An openedCursor is a broker's response to OpenLanding.
+type openedCursor struct {
+	forward.Cursor
+	wait error // why the broker would reject a batch now; see fleet.FieldWait
+}
+
+func (c *brokerConn) requestCursor(ctx context.Context, n *forward.Note, topic, former string) (cursor openedCursor, err error) {
 	req := protocol.NewRequest(protocol.OpenLanding, new(c.s.cursorName(n, topic)), nil)
 	if former != "" {
 		req.AddField(protocol.FieldFormerCursor, former)
 	}
 	resp, err := c.call(ctx, topic, req)
 	if err == nil {
-		err = resp.DecodeHeader(&cursor)
+		err = resp.DecodeHeader(&cursor.Cursor)
 	}
 	if err == nil {
 		c.maxBody.Store(cursor.MaxBody)
@@ -31,6 +45,9 @@ func (c *brokerConn) openCursor(ctx context.Context, n *forward.Note, topic, for
 		c.derives.Store(derives)
 		if name, stated := resp.Fields.Get("bname"); stated {
 			c.identity.Store(&storeOwner{cursor.Store, string(name)})
+		}
+		if remark, waits := resp.Fields.Get(fleet.FieldWait); waits {
+			cursor.wait = errcode.Errorf(protocol.ServiceNotAvailable, errcode.ShortOfSpace, "%s", redact.Quote(string(remark)))
 		}
 		err = c.s.Ledger().AfterClaim()
 	}
@@ -51,9 +68,10 @@ func (c *brokerConn) isBrokerOf(site *forward.Site, cursor *forward.Cursor) bool
 func (p *publisher) open() (idempotent bool, err error) {
 	st, site := p.state, forward.Site{Broker: p.target.BrokerName, Addr: p.conn.addr, Cluster: p.s.cluster}
 	var cursor *forward.Cursor
-	switch c, err := p.conn.openCursor(p.ctx, &st.Note, p.topic, ""); {
+	opened, err := p.conn.requestCursor(p.ctx, &st.Note, p.topic, "")
+	switch {
 	case err == nil:
-		cursor = &c
+		cursor = &opened.Cursor
 		p.conn.observe(site.Broker, cursor, &st.Site, st.Landed)
 	case !errors.Is(err, forward.ErrNoCursor):
 		return false, err
@@ -69,5 +87,5 @@ func (p *publisher) open() (idempotent bool, err error) {
 	if cursor != nil {
 		p.t.Resume(site, cursor)
 	}
-	return cursor != nil, nil
+	return cursor != nil, opened.wait
 }

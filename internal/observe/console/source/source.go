@@ -8,7 +8,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
-// Sidecar is the parts of a serving sidecar. They may be used while its spool is open.
+// Sidecar is the parts of a serving sidecar, or of a broker's routes. They may be used while its spool is open.
 type Sidecar struct {
 	Store   *query.Store
 	Letters *deadletters.Store
