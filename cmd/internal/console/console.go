@@ -73,9 +73,9 @@ func New(o Options) *Console {
 	c.route(edges, "GET", "edge/live", showsMessages, c.withEdge(showLiveEdge))
 	c.route(edges, "POST", "edge/replay", noMessages, c.replayAtEdge)
 	c.route(edges, "POST", "edge/dismiss", noMessages, c.withEdge(dismissAtEdge))
-	c.route(stores, "GET", "gaps", noMessages, c.withSidecar(listGaps))
-	c.route(stores, "GET", "dead-letters", showsMessages, c.withSidecar(listDeadLetters))
-	c.route(stores, "GET", "dead-letters/{id}", showsMessages, c.withSidecar(showDeadLetter))
+	c.route(stores, "GET", "gaps", noMessages, c.withForwarding(listGaps))
+	c.route(stores, "GET", "dead-letters", showsMessages, c.withForwarding(listDeadLetters))
+	c.route(stores, "GET", "dead-letters/{id}", showsMessages, c.withForwarding(showDeadLetter))
 	c.route(stores, "POST", "dead-letters/replay", showsMessages, c.changeDeadLetters("replay", replayDeadLetters))
 	c.route(stores, "POST", "dead-letters/drop", showsMessages, c.changeDeadLetters("drop", dropDeadLetters))
 	for _, name := range []string{sidecarStore, brokerStore} {

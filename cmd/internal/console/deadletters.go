@@ -67,7 +67,7 @@ func (c *Console) changeDeadLetters(verb string, change letterChange) handler {
 		if err != nil {
 			return nil, err
 		}
-		return c.withSidecar(func(r *request, s *source.Sidecar) (any, error) {
+		return c.withForwarding(func(r *request, s *source.Sidecar) (any, error) {
 			count, err := change(r.Context(), s.Letters, selection.IDs)
 			if count > 0 {
 				c.o.Logger.Info("dead letters changed in the console", "action", verb, "count", count, "user", c.userName(r.visitor), "from", r.visitor.Addr.Addr())

@@ -43,6 +43,9 @@ func sampleOf(o *Overview) Sample {
 	}
 	if r := o.Broker; r != nil && r.Unavailable == "" {
 		s.Broker = &BrokerSample{Stored: r.Stored, Pulled: r.Pulled, Lag: r.Lag}
+		if f := r.Forwarding; f != nil {
+			s.Broker.Forwarding = &ForwardingSample{Forwarded: f.Forwarded, Backlog: f.Backlog}
+		}
 	}
 	return s
 }

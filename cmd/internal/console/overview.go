@@ -34,21 +34,30 @@ func (c *Console) brokerOverview(ctx context.Context, b *monitor.Broker) *Broker
 	if !c.o.Broker.Use(ctx, func(context.Context, serving.Broker) {}) {
 		return &BrokerOverview{Unavailable: c.o.Unavailable(brokerStore).Error()}
 	}
-	return &BrokerOverview{
+	o := &BrokerOverview{
 		Name: b.Name, Cluster: c.o.Cluster, Stored: b.MessagesIn, StoredBytes: b.BytesIn, Rejected: b.Rejected,
 		Pulled: b.MessagesOut, PulledBytes: b.BytesOut, Lag: b.Lag, Connections: b.Connections, Spool: spoolOf(&b.Spool),
 	}
+	if b.Forwarding != nil {
+		o.Forwarding = new(forwardingOf(b.Forwarding))
+	}
+	return o
 }
 
 func sidecarOverview(r *status.Report) *SidecarOverview {
 	s := &SidecarOverview{
-		Edge: r.Edge, Uptime: r.Uptime, Accepted: r.Accepted, Rejected: r.Refused, Backlog: r.Backlog, Outlook: r.Outlook,
-		Spool: spoolOf(&r.Spool), Inputs: head(r.Doors), Upstreams: []Upstream{}, Downlinks: explainDownlinks(head(r.Downlinks)),
-		Streams: head(r.Streams), Gaps: r.Gaps.Records, Notes: r.Notes(),
+		Edge: r.Edge, Uptime: r.Uptime, Accepted: r.Accepted, Rejected: r.Refused, Forwarding: forwardingOf(r),
+		Spool: spoolOf(&r.Spool), Inputs: head(r.Doors), Downlinks: explainDownlinks(head(r.Downlinks)),
+		Streams: head(r.Streams), Notes: r.Notes(),
 	}
 	if r.Replication != nil && len(r.Streams) == 0 { // every serving sidecar has the default stream
 		s.Unavailable = status.NotServing(r.Replication).Error()
 	}
+	return s
+}
+
+func forwardingOf(r *status.Report) Forwarding {
+	s := Forwarding{Backlog: r.Backlog, Outlook: r.Outlook, Upstreams: []Upstream{}, Unrouted: r.Unrouted.Messages, Gaps: r.Gaps.Records}
 	for i := range r.Upstreams {
 		u := &r.Upstreams[i]
 		s.Forwarded += u.Forwarded

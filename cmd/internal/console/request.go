@@ -153,19 +153,49 @@ func (c *Console) checkRequest(w http.ResponseWriter, r *http.Request, method st
 // A store is what topics, messages and groups are read from.
 type store struct {
 	*query.Store
-	lanes func(topics []string) []status.Lane // returns none in a broker
+	lanes func(topics []string) []status.Lane
 }
 
 func (c *Console) withStore(name string, h func(*request, store) (any, error)) handler {
 	if name == sidecarStore {
 		return c.withSidecar(func(r *request, s *source.Sidecar) (any, error) { return h(r, store{s.Store, s.Lanes}) })
 	}
-	noLanes := func([]string) []status.Lane { return []status.Lane{} }
-	return withSlot(c, name, c.o.Broker, func(r *request, b serving.Broker) (any, error) { return h(r, store{b.Engine.Queries(), noLanes}) })
+	return withSlot(c, name, c.o.Broker, func(r *request, b serving.Broker) (any, error) {
+		lanes := func([]string) []status.Lane { return []status.Lane{} }
+		if routes := routesOf(b); routes != nil {
+			lanes = routes.Lanes
+		}
+		return h(r, store{b.Engine.Queries(), lanes})
+	})
 }
 
 func (c *Console) withSidecar(h func(*request, *source.Sidecar) (any, error)) handler {
 	return withSlot(c, sidecarStore, c.o.Sidecar, func(r *request, s serving.Sidecar) (any, error) { return h(r, s.Master.ConsoleSource()) })
+}
+
+// withForwarding is withSidecar, or on a node without a sidecar the same for the routes of its broker.
+func (c *Console) withForwarding(h func(*request, *source.Sidecar) (any, error)) handler {
+	if slices.Contains(c.o.Roles, sidecarStore) || !slices.Contains(c.o.Roles, brokerStore) {
+		return c.withSidecar(h)
+	}
+	return withSlot(c, brokerStore, c.o.Broker, func(r *request, b serving.Broker) (any, error) {
+		if b.Master == nil {
+			return nil, c.unavailable(r, brokerStore)
+		}
+		routes := routesOf(b)
+		if routes == nil {
+			return nil, errorf(http.StatusNotFound, "this node has no sidecar, and its broker has no routes")
+		}
+		return h(r, routes)
+	})
+}
+
+// routesOf returns nil unless the broker is a master that has or has had routes.
+func routesOf(b serving.Broker) *source.Sidecar {
+	if b.Router == nil {
+		return nil
+	}
+	return b.Router.ConsoleSource()
 }
 
 // withSlot returns a handler that calls h with the part of a role, or says why there is none.

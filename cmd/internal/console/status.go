@@ -19,7 +19,7 @@ func (c *Console) node(r *request) (any, error) {
 	if len(n.Stores) > 0 {
 		n.Pages = append(n.Pages, "topics", "groups")
 	}
-	if slices.Contains(n.Stores, sidecarStore) {
+	if slices.Contains(n.Stores, sidecarStore) || c.o.Summary().Forwarding() != nil {
 		n.Pages = append(n.Pages, "dead-letters", "gaps")
 	}
 	if c.o.Replicated {

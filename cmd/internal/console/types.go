@@ -40,7 +40,8 @@ type Node struct {
 	Stores  []string `json:"stores"` // the values of STORE, the sidecar first
 	User    string   `json:"user"`   // "" without authentication
 	// Pages are those that apply to the roles, in this order: overview, topics, groups, dead-letters,
-	// gaps, replicas, edges. A standby lists them too, and responds to some with 503.
+	// gaps, replicas, edges. A standby lists them too, and responds to some with 503. A broker has dead-letters
+	// and gaps while it has Forwarding.
 	Pages []string `json:"pages"`
 }
 
@@ -63,18 +64,24 @@ type SidecarOverview struct {
 	Uptime      time.Duration `json:"uptime_ns"`
 	Accepted    int64         `json:"accepted"`
 	Rejected    int64         `json:"rejected"`
-	Forwarded   int64         `json:"forwarded"` // summed over the upstreams, like Backlog
-	Backlog     int64         `json:"backlog"`
+	Forwarding
+	Spool     Spool                  `json:"spool"`
+	Inputs    []ingest.DoorStatus    `json:"inputs"` // name, messages, bytes, limited, denied, figures
+	Downlinks []Downlink             `json:"downlinks"`
+	Streams   []streams.StreamStatus `json:"streams"`
+	Notes     []string               `json:"notes,omitempty"` // why statistics differ
+}
+
+// Forwarding describes the routes of a sidecar or a broker.
+type Forwarding struct {
+	Forwarded int64 `json:"forwarded"` // summed over the upstreams, like Backlog
+	Backlog   int64 `json:"backlog"`
 	// Outlook adds backlog_bytes, oldest_age_ns, rate, inflow and drain_ns (null: never at these rates).
 	status.Outlook
-	Spool       Spool                  `json:"spool"`
-	Inputs      []ingest.DoorStatus    `json:"inputs"` // name, messages, bytes, limited, denied, figures
-	Upstreams   []Upstream             `json:"upstreams"`
-	Downlinks   []Downlink             `json:"downlinks"`
-	Streams     []streams.StreamStatus `json:"streams"`
-	DeadLetters int                    `json:"dead_letters"`    // without messages that only wait for their due time
-	Gaps        int64                  `json:"gaps"`            // records since the store was created
-	Notes       []string               `json:"notes,omitempty"` // why statistics differ
+	Upstreams   []Upstream `json:"upstreams"`
+	Unrouted    int64      `json:"unrouted"`     // messages that nothing forwards or reads
+	DeadLetters int        `json:"dead_letters"` // without messages that only wait for their due time
+	Gaps        int64      `json:"gaps"`         // records since the store was created
 }
 
 // A Sample has the fields of an Overview that its charts show. GET history responds with a list, the oldest first.
@@ -96,12 +103,20 @@ type BrokerSample struct {
 	Stored int64 `json:"stored"`
 	Pulled int64 `json:"pulled"`
 	Lag    int64 `json:"lag"`
+
+	Forwarding *ForwardingSample `json:"forwarding,omitempty"`
+}
+
+// ForwardingSample is a part of Forwarding.
+type ForwardingSample struct {
+	Forwarded int64 `json:"forwarded"`
+	Backlog   int64 `json:"backlog"`
 }
 
 // An Upstream is the sum of the forwarders to one upstream.
 type Upstream struct {
 	Name         string             `json:"name"`
-	State        lanes.State        `json:"state"` // online, throttled, blocked, offline, stalled or disk-full
+	State        lanes.State        `json:"state"` // online, unverified, throttled, blocked, offline, stalled or disk-full
 	Since        time.Time          `json:"since,omitzero"`
 	LastError    string             `json:"last_error,omitempty"`
 	Why          health.Explanation `json:"why,omitzero"` // of LastError
@@ -152,6 +167,8 @@ type BrokerOverview struct {
 	Lag         int64  `json:"lag"` // messages, summed over all consumer groups
 	Connections int    `json:"connections"`
 	Spool       Spool  `json:"spool"`
+
+	Forwarding *Forwarding `json:"forwarding,omitempty"` // nil unless it is a master that has or has had routes
 }
 
 // NamesrvOverview counts what is registered with a name server.

@@ -85,7 +85,8 @@ async function poll() {
   const alert = part("alert");
   try {
     const latest = await get(["overview"]);
-    if (!summary || !alert.hidden || latest.uptime_ns < summary.uptime_ns) { // a restart can change the roles
+    const routesChanged = Boolean(latest.broker?.forwarding) !== Boolean(summary?.broker?.forwarding);
+    if (!summary || !alert.hidden || routesChanged || latest.uptime_ns < summary.uptime_ns) { // a restart can change the roles
       node = await get(["node"]);
     }
     await record(latest);

@@ -24,18 +24,21 @@ export async function record(overview) {
 function add(overview) {
   const at = overview.uptime_ns;
   const serving = (role) => (role?.unavailable ? undefined : role);
-  const rate = (role, counter) => {
-    const increase = serving(overview[role])?.[counter] - serving(previous?.[role])?.[counter];
+  const sidecar = (o) => serving(o?.sidecar);
+  const broker = (o) => serving(o?.broker);
+  const routes = (o) => sidecar(o) ?? broker(o)?.forwarding;
+  const rate = (part, counter) => {
+    const increase = part(overview)?.[counter] - part(previous)?.[counter];
     return increase >= 0 ? (1e9 * increase) / (at - previous.uptime_ns) : undefined; // counters restart with the role
   };
   samples.push({
     at,
-    accepted: rate("sidecar", "accepted"),
-    forwarded: rate("sidecar", "forwarded"),
-    backlog: serving(overview.sidecar)?.backlog,
-    stored: rate("broker", "stored"),
-    pulled: rate("broker", "pulled"),
-    lag: serving(overview.broker)?.lag,
+    accepted: rate(sidecar, "accepted"),
+    forwarded: rate(routes, "forwarded"),
+    backlog: routes(overview)?.backlog,
+    stored: rate(broker, "stored"),
+    pulled: rate(broker, "pulled"),
+    lag: broker(overview)?.lag,
   });
   while (samples[0].at < at - WINDOW_NS) samples.shift();
   previous = overview;

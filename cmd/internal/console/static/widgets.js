@@ -10,7 +10,7 @@ const FILTER_DELAY_MS = 200;
 const TONES = {
   good: ["ok", "online", "in sync", "serving", "following", "reachable", "leader", "done", "consumed"],
   bad: ["refusing", "stuck", "offline", "stalled", "disk-full", "full", "refused", "quiet", "suspended", "stopped", "failed", "disconnected", "unreachable", "expired", "missed"],
-  muted: ["standby", "unreported", "follower", "replaced", "taken back", "stored"],
+  muted: ["unverified", "standby", "unreported", "follower", "replaced", "taken back", "stored"],
 };
 
 // badge shows a state in the colour of its severity. Any other state is a warning.

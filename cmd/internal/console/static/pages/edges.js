@@ -30,26 +30,30 @@ function stateBadge(e, unreachable) {
   return badge(unreachable && !isAway(e) ? "unreachable" : e.state);
 }
 
-// attention says how many edges need the operator.
-function attention({ edges: all, attention: n, causes, undelivered }, ...more) {
-  if (all === 0) return false;
-  return note(n > 0 ? TONES[causes[0].level] : "good",
-    el("b", {}, n > 0 ? `${count(n)} of ${plural(all, "edge")} ${need(n)}.` : `${plural(all, "edge")}; none needs attention.`),
-    " ", muted(`${plural(undelivered, "message")} undelivered, as last reported.`), more);
+// edgeAttention says how many edges need the operator, and how urgently.
+export function edgeAttention({ edges: all, attention: n, causes }) {
+  if (n === 0) return { tone: "good", text: `${plural(all, "edge")}; none needs attention.` };
+  return { tone: TONES[causes[0].level], text: `${count(n)} of ${plural(all, "edge")} ${need(n)}.` };
+}
+
+function attention(totals) {
+  const { tone, text } = edgeAttention(totals);
+  return totals.edges > 0 &&
+    note(tone, el("b", {}, text), " ", muted(`${plural(totals.undelivered, "message")} undelivered at the edges, as last reported.`));
 }
 
 const summary = { at: -Infinity };
 
-// fleetSummary is the overview's line about the edges. A standby, or a user who may not list them, gets none.
+// fleetTotals returns the overview's sums over the edges. A standby, or a user who may not list them, gets none.
 // Only the first call waits for the broker, so that a busy store does not hold up the overview.
-export async function fleetSummary() {
+export async function fleetTotals() {
   if (performance.now() - summary.at > SUMMARY_REUSE_MS) {
     summary.at = performance.now();
     const loaded = get(["edges"], { limit: 1 }).catch(() => ({})).then(({ totals }) => (summary.totals = totals));
     summary.first ??= Promise.race([loaded, new Promise((resolve) => setTimeout(resolve, 500))]);
   }
   await summary.first;
-  return summary.totals && attention(summary.totals, " ", link("Show edges", "edges"));
+  return summary.totals;
 }
 
 function causeFilter({ edges: all, causes }, selected) {

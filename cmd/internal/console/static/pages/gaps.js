@@ -14,7 +14,7 @@ export async function gaps({ parameters }) {
   const page = await get(["gaps"], listParameters(parameters));
   return [
     heading("Gaps", filter(parameters, "Filter by topic, stream or cause")),
-    muted("Each gap records messages that this sidecar has dropped, and why."),
+    muted("Each gap records messages that were dropped here, and why."),
     list(page, parameters, [
       column("Time", (g) => time(g.time)),
       column("Cause", (g) => g.cause),
@@ -23,6 +23,7 @@ export async function gaps({ parameters }) {
       column("Stream", (g) => g.stream),
       textColumn("Topic", (g) => visible(g.topic)),
       column("Offsets", (g) => g.to > g.from && `${g.from} to ${g.to - 1} in queue ${g.queue}`),
+      textColumn("Stored", (g) => g.stored_from && `${time(g.stored_from)} to ${time(g.stored_to)}`),
       textColumn("Missed by", missedBy),
     ], "No message has been dropped."),
   ];

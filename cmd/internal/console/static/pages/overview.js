@@ -3,8 +3,8 @@ import { el } from "../dom.js";
 import { count, drain, duration, plural, size, usage } from "../format.js";
 import { samples } from "../samples.js";
 import { badge, column, heading, link, linkButton, muted, note, numberColumn, section, sideBySide, table, tiles } from "../widgets.js";
-import { fleetSummary } from "./edges.js";
 import { downlinks, upstreams } from "./forwarding.js";
+import { path } from "./path.js";
 import { problem } from "./problems.js";
 
 // The pages that do the same as a command.
@@ -16,8 +16,9 @@ export async function overview({ node, summary }) {
   return [
     heading("Overview", muted(`${node.roles.join(", ")} · ${node.version} · up ${duration(summary.uptime_ns)}`)),
     el("section", { hidden: summary.problems.length === 0, "aria-label": "Problems" }, summary.problems.map((p) => problem(p, shortcut(p, node)))),
-    el("section", { "aria-label": "Edges" }, summary.broker && await fleetSummary()),
+    el("section", {}, summary.broker && await path(summary)),
     summary.sidecar && sidecar(summary.sidecar),
+    summary.broker?.forwarding && routes(summary.broker.forwarding),
     summary.broker && broker(summary.broker),
     summary.namesrv && section("Name server", tiles(["Brokers", count(summary.namesrv.brokers)], ["Topics", count(summary.namesrv.topics)])),
   ];
@@ -35,21 +36,35 @@ function spoolTile(label, spool) {
   return [label, size(spool.bytes - spool.reserved_bytes), `${limit}${reserved}${size(spool.disk_free_bytes)} free on disk`];
 }
 
+const backlogTiles = (f) => [
+  ["Backlog", count(f.backlog), f.backlog > 0 && `${size(f.backlog_bytes)}, oldest ${duration(f.oldest_age_ns)}`],
+  ["Time to drain", drain(f.drain_ns)],
+];
+
+const deadLetterTile = (f) => ["Dead letters", link(count(f.dead_letters), "dead-letters"), link(plural(f.gaps, "gap"), "gaps")];
+
+// forwardingCharts compares the series of what comes in with what is forwarded.
+const forwardingCharts = (incoming) => sideBySide(
+  chart("Messages per second", samples, { ...incoming, forwarded: "forwarded" }, { isRate: true }),
+  chart("Backlog", samples, { backlog: "messages" }));
+
+const routes = (f) => [
+  section("Routes", tiles(...backlogTiles(f), ["Forwarded", count(f.forwarded)], deadLetterTile(f)), forwardingCharts({ stored: "stored" })),
+  section("Upstreams", upstreams(f.upstreams)),
+];
+
 function sidecar(s) {
   const title = `Sidecar ${s.edge}`;
   if (s.unavailable) return section(title, note("", s.unavailable), tiles(spoolTile("Spool", s.spool)));
   return [
     section(title,
       tiles(
-        ["Backlog", count(s.backlog), s.backlog > 0 && `${size(s.backlog_bytes)}, oldest ${duration(s.oldest_age_ns)}`],
-        ["Time to drain", drain(s.drain_ns)],
+        ...backlogTiles(s),
         ["Accepted", count(s.accepted), s.rejected > 0 && `${count(s.rejected)} rejected`],
         ["Forwarded", count(s.forwarded)],
         spoolTile("Spool", s.spool),
-        ["Dead letters", link(count(s.dead_letters), "dead-letters"), link(plural(s.gaps, "gap"), "gaps")]),
-      sideBySide(
-        chart("Messages per second", samples, { accepted: "accepted", forwarded: "forwarded" }, { isRate: true }),
-        chart("Backlog", samples, { backlog: "messages" }))),
+        deadLetterTile(s)),
+      forwardingCharts({ accepted: "accepted" })),
     section("Upstreams", upstreams(s.upstreams)),
     sideBySide(section("Inputs", inputs(s.inputs)), section("Streams", streams(s.streams))),
     el("p", { hidden: !s.notes }, muted(s.notes?.join(" "))),

@@ -11,14 +11,14 @@ import { forwardingColumns } from "./forwarding.js";
 const PERMISSIONS = { rw: "read and write", r: "read only", w: "write only", "": "no access" };
 
 export async function topics(view) {
-  const { store, parameters } = view;
+  const { store, parameters, summary } = view;
   const page = await get([store, "topics"], listParameters(parameters));
   return [
     heading("Topics", storeSwitch(view), filter(parameters, "Filter by name"), systemToggle(parameters, "System topics")),
     list(page, parameters, [
       textColumn("Topic", (t) => link(t.name, "topic", { store, name: t.name })),
       numberColumn("Messages", (t) => statistic(t, "messages")),
-      store === "sidecar" && numberColumn("Backlog", (t) => count(t.backlog)),
+      (store === "sidecar" || Boolean(summary.broker?.forwarding)) && numberColumn("Backlog", (t) => count(t.backlog)),
       numberColumn("Queues", (t) => statistic(t, "queues")),
       numberColumn("Last message", (t) => time(t.last_write)),
     ], "There are no topics yet."),
