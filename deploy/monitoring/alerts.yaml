@@ -14,12 +14,6 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A disk hangs or a part is stuck. Check the disk and restart the process."
-      - alert: SluiceNeedsAttention
-        expr: sluice_problems{severity="degraded"} > 0
-        for: 1h
-        labels: {severity: warning}
-        annotations:
-          summary: "The process reports {{ $labels.code }}. 'sluice status' names the cause and the fix."
       # The second part covers a sidecar's HTTP input, which has no sluice_role_ready.
       - alert: SluiceRejectsMessages
         expr: >-
@@ -29,16 +23,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The store accepts no messages. 'sluice status' names the cause."
-  - name: sluice-sidecar
+  - name: sluice-losses
     rules:
-      - alert: SluiceStreamIsFull
-        expr: sluice_stream_full == 1
-        for: 2m
-        labels: {severity: critical}
-        annotations:
-          summary: "Stream {{ $labels.stream }} is full and accepts no messages."
+      # SluiceReportsALoss covers what a full broker deletes.
       - alert: SluiceLostMessages
-        expr: increase(sluice_stream_dropped_messages_total{cause!="superseded"}[1h]) > 0
+        expr: >-
+          increase(sluice_stream_dropped_messages_total{cause!="superseded"}[1h]) > 0
+          unless (sluice_stream_dropped_messages_total{cause="store-full"} and on (instance) max_over_time(sluice_problems{code="backlog-deleted"}[1h]))
         labels: {severity: critical}
         annotations:
           summary: "Stream {{ $labels.stream }} dropped messages ({{ $labels.cause }}). See 'sluice gaps'."
@@ -47,6 +38,29 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Upstream {{ $labels.upstream }} may have lost messages. See 'sluice status'."
+      - alert: SluiceBrokerStoreIsDamaged
+        expr: delta(sluice_broker_spool_losses[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The broker lost a part of its store to damage. See losses.json."
+      # It lasts until the problem is dismissed.
+      - alert: SluiceReportsALoss
+        expr: >-
+          sluice_problems{code=~"backlog-deleted|dead-letters-damaged|downlink-gap|messages-lost|messages-missed|no-subscriber|store-replaced|upstream-loss"} > 0
+          unless (sluice_problems{code=~"no-subscriber|upstream-loss"} and on (instance) ALERTS{alertname="SluiceUpstreamLostMessages"})
+          unless (sluice_problems{code="messages-lost"} and on (instance) ALERTS{alertname=~"SluiceLostMessages|SluiceBrokerStoreIsDamaged"})
+        labels: {severity: critical}
+        annotations:
+          summary: "Messages may be lost ({{ $labels.code }}). 'sluice status' says which, and what to do."
+  # A broker with routes has the series of upstreams, dead letters and unrouted topics too.
+  - name: sluice-sidecar
+    rules:
+      - alert: SluiceStreamIsFull
+        expr: sluice_stream_full == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Stream {{ $labels.stream }} is full and accepts no messages."
       - alert: SluiceBacklogIsOld
         expr: max without (topic) (sluice_lane_oldest_age_seconds) > 3600
         labels: {severity: warning}
@@ -75,8 +89,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Some topics have neither a route nor a consumer. See 'sluice status'."
+      # A downlink has no problem of its own while its whole upstream is down.
       - alert: SluiceDownlinkIsDown
-        expr: sluice_downlink_state{state="online"} == 0
+        expr: sluice_downlink_state{state="online"} == 0 and on (instance) sluice_problems{code=~"downlink-offline|downlink-blocked"}
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -88,17 +103,23 @@ groups:
           summary: "Downlink {{ $labels.downlink }} skipped messages ({{ $labels.cause }})."
   - name: sluice-broker
     rules:
+      - alert: SluiceEdgesWaitForSpace
+        expr: max_over_time(sluice_problems{code="edges-waiting"}[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The broker is short of space, so edges have to wait. 'sluice status' names the route to repair or remove."
+      - alert: SluiceBacklogIsAtRisk
+        expr: sluice_problems{code="backlog-at-risk"} > 0 unless on (instance) ALERTS{alertname="SluiceEdgesWaitForSpace"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backlog of a route keeps a third of the broker's space. 'sluice status' names it."
       - alert: SluiceBrokerDiskFillsWithinSixHours
         expr: predict_linear(sluice_broker_disk_free_bytes[1h], 6 * 3600) < 0 and sluice_broker_disk_free_bytes >= 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "The broker's disk will be full within six hours; it then deletes the oldest messages."
-      - alert: SluiceBrokerStoreIsDamaged
-        expr: delta(sluice_broker_spool_losses[1h]) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: "The broker lost a part of its store to damage. See losses.json."
       - alert: SluiceBrokerRejectsSends
         expr: rate(sluice_broker_rejected_sends_total[5m]) > 0.01 * rate(sluice_broker_messages_in_total[5m])
         for: 10m
@@ -111,8 +132,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "More than 1 % of messages take over 500 ms to commit."
+      # The group of an edge's commands gets the label edge, so that a silence for that edge covers it.
       - alert: SluiceGroupLagIsOld
-        expr: sluice_broker_group_lag_age_seconds > 900 unless ignoring (group) sluice_replica_master == 0
+        expr: >-
+          label_replace(sluice_broker_group_lag_age_seconds > 900 unless ignoring (group) sluice_replica_master == 0,
+          "edge", "$1", "group", "sluice-(.+)-commands")
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -158,12 +182,6 @@ groups:
           summary: "A replica group has no master. See 'sluice controller status'."
   - name: sluice-fleet
     rules:
-      - alert: SluiceEdgesAreQuiet
-        expr: sluice_fleet_edges{state="quiet"} > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "Some edges have stopped reporting. See 'sluice edge list'."
       - alert: SluiceRolloutHasStopped
         expr: max by (version, edge) (sluice_fleet_rollout_stopped) > 0
         labels: {severity: warning}
@@ -177,7 +195,9 @@ groups:
         annotations:
           summary: "The core has no contact with edge {{ $labels.edge }}. See 'sluice edge list'."
       - alert: SluiceEdgeBacklogIsOld
-        expr: sluice_fleet_edge_oldest_age_seconds > 3600
+        expr: >-
+          sluice_fleet_edge_oldest_age_seconds > 3600 unless on (edge) sluice_fleet_edge_absent_seconds
+          unless on () ALERTS{alertname="SluiceEdgesWaitForSpace"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -188,8 +208,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Edge {{ $labels.edge }} has lost messages. Run 'sluice gaps' there."
+      # Edges of earlier releases report a core that is short of space as an outage.
       - alert: SluiceEdgesAreFailing
-        expr: sluice_fleet_problem_edges{level="failing",code!~"quiet|new-loss"} > 0
+        expr: >-
+          sluice_fleet_problem_edges{level="failing",code!~"quiet|new-loss"} > 0
+          unless (sluice_fleet_problem_edges{code="commands-deleted"} and on (instance) sluice_problems{code="messages-missed"})
+          unless (sluice_fleet_problem_edges{code=~"upstream-offline|message-waiting|forwarding-halted"} and on () ALERTS{alertname="SluiceEdgesWaitForSpace"})
         for: 15m
         labels: {severity: critical}
         annotations:
@@ -200,3 +224,36 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Some edges have dead letters. See 'sluice edge list'."
+      # The problems that are left out here have rules above, or need no action.
+      - alert: SluiceEdgesNeedAttention
+        expr: >-
+          sluice_fleet_problem_edges{level="warning",code!~"disconnected|new-loss|revoked"} > 0
+          unless (sluice_fleet_problem_edges{code="dead-letters"} and on () ALERTS{alertname="SluiceEdgesHaveDeadLetters"})
+          unless (sluice_fleet_problem_edges{code="old-backlog"} and on () ALERTS{alertname=~"SluiceEdgeBacklogIsOld|SluiceEdgesWaitForSpace"})
+          unless (sluice_fleet_problem_edges{code="rollout-failed"} and on () ALERTS{alertname="SluiceRolloutHasStopped"})
+          unless (sluice_fleet_problem_edges{code="upstream-full"} and on () ALERTS{alertname="SluiceEdgesWaitForSpace"})
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Some edges report {{ $labels.code }}. See 'sluice edge list'."
+  - name: sluice-other-problems
+    rules:
+      # Any problem of a process, unless another alert already stands for it.
+      - alert: SluiceNeedsAttention
+        expr: >-
+          sluice_problems{severity=~"degraded|refusing",code!~"messages-lost|standby"} > 0
+          unless on (instance, code) ALERTS{alertname=~"SluiceReportsALoss|SluiceEdgesWaitForSpace|SluiceBacklogIsAtRisk"}
+          unless (sluice_problems{severity="refusing"} and on (instance) ALERTS{alertname=~"SluiceRejectsMessages|SluiceCannotFailOver|SluiceReplicaIsBehind"})
+          unless (sluice_problems{code=~"upstream-offline|upstream-full|upstream-stalled"} and on (instance) ALERTS{alertname=~"SluiceBacklogIsOld|SluiceLinkIsStalled|SluiceEdgesWaitForSpace"})
+          unless (sluice_problems{code=~"no-subscriber|upstream-loss"} and on (instance) ALERTS{alertname="SluiceUpstreamLostMessages"})
+          unless (sluice_problems{code="stream-full"} and on (instance) ALERTS{alertname="SluiceStreamIsFull"})
+          unless (sluice_problems{code="dead-letters"} and on (instance) ALERTS{alertname="SluiceHasDeadLetters"})
+          unless (sluice_problems{code="unrouted-topic"} and on (instance) ALERTS{alertname="SluiceHasUnroutedTopics"})
+          unless (sluice_problems{code=~"downlink-offline|downlink-blocked"} and on (instance) ALERTS{alertname="SluiceDownlinkIsDown"})
+          unless (sluice_problems{code=~"slave-behind|slave-disconnected"} and on (instance) ALERTS{alertname="SluiceReplicaIsBehind"})
+          unless (sluice_problems{code="voter-unreachable"} and on (instance) ALERTS{alertname="SluiceControllerIsDown"})
+          unless (sluice_problems{code="group-without-master"} and on (instance) ALERTS{alertname="SluiceGroupHasNoMaster"})
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The process reports {{ $labels.code }}. 'sluice status' names the cause and the fix."

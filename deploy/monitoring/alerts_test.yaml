@@ -98,17 +98,6 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, severity: critical}
             exp_annotations: {summary: "A replica group has no master. See 'sluice controller status'."}
-  - name: quiet edges alert
-    interval: 1m
-    input_series:
-      - {series: 'sluice_fleet_edges{state="online"}', values: '9x20'}
-      - {series: 'sluice_fleet_edges{state="quiet"}', values: '1x20'}
-    alert_rule_test:
-      - alertname: SluiceEdgesAreQuiet
-        eval_time: 20m
-        exp_alerts:
-          - exp_labels: {state: quiet, severity: warning}
-            exp_annotations: {summary: "Some edges have stopped reporting. See 'sluice edge list'."}
   - name: a stopped roll-out alerts once for all masters
     interval: 1m
     input_series:
@@ -177,3 +166,50 @@ tests:
         exp_alerts:
           - exp_labels: {code: store-full, level: failing, severity: critical}
             exp_annotations: {summary: "Some edges report store-full. See 'sluice edge list'."}
+  - name: a core that makes its edges wait raises one alert, also with edges of an earlier release
+    interval: 1m
+    input_series:
+      - {series: 'sluice_problems{instance="a",code="edges-waiting",severity="degraded"}', values: '1x70'}
+      - {series: 'sluice_problems{instance="a",code="upstream-offline",severity="degraded"}', values: '1x70'}
+      - {series: 'sluice_fleet_problem_edges{instance="a",code="upstream-full",level="warning"}', values: '5x70'}
+      - {series: 'sluice_fleet_problem_edges{instance="b",code="upstream-offline",level="failing"}', values: '5x70'}
+      - {series: 'sluice_fleet_edge_oldest_age_seconds{instance="a",edge="shop-1"}', values: '4000x70'}
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="SluiceEdgesWaitForSpace",severity="critical"}', value: 1}]
+  - name: an outage of an upstream, and dead letters, raise one alert each
+    interval: 1m
+    input_series:
+      - {series: 'sluice_problems{instance="a",code="upstream-offline",severity="degraded"}', values: '1x70'}
+      - {series: 'sluice_lane_oldest_age_seconds{instance="a",upstream="core",topic="t"}', values: '0+60x70'}
+      - {series: 'sluice_downlink_state{instance="a",downlink="commands",state="online"}', values: '0x70'}
+      - {series: 'sluice_problems{instance="a",code="dead-letters",severity="degraded"}', values: '1x70'}
+      - {series: 'sluice_dead_letter_messages{instance="a",upstream="core",state="refused"}', values: '1x70'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="SluiceBacklogIsOld"}', value: 1}, {labels: '{alertname="SluiceHasDeadLetters"}', value: 1}]
+  - name: each alert about an absent edge has its name
+    interval: 1m
+    input_series:
+      - {series: 'sluice_fleet_edges{instance="a",state="quiet"}', values: '1x70'}
+      - {series: 'sluice_fleet_problem_edges{instance="a",code="quiet",level="failing"}', values: '1x70'}
+      - {series: 'sluice_fleet_edge_absent_seconds{instance="a",edge="shop-1",state="quiet"}', values: '900x70'}
+      - {series: 'sluice_fleet_edge_oldest_age_seconds{instance="a",edge="shop-1"}', values: '4000x70'}
+      - {series: 'sluice_broker_group_lag_age_seconds{instance="a",group="sluice-shop-1-commands"}', values: '1000x70'}
+    promql_expr_test:
+      - expr: count by (alertname, edge) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="SluiceEdgeIsAbsent",edge="shop-1"}', value: 1}
+          - {labels: '{alertname="SluiceGroupLagIsOld",edge="shop-1"}', value: 1}
+  - name: a deleted backlog raises one alert until it is dismissed, and none afterwards
+    interval: 1m
+    input_series:
+      - {series: 'sluice_problems{instance="a",code="backlog-deleted",severity="degraded"}', values: '_ 1x79 stale'}
+      - {series: 'sluice_stream_dropped_messages_total{instance="a",stream="default",cause="store-full"}', values: '0+100x40 4000x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 100m
+        exp_samples: [{labels: '{alertname="SluiceReportsALoss"}', value: 1}]

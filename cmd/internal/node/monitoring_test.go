@@ -165,6 +165,17 @@ func (e exported) add(scrape string) {
 	}
 }
 
+// addProblemCodes adds the documented codes, of which a node exports only those that it has now.
+func (e exported) addProblemCodes(t *testing.T) {
+	for _, page := range []string{"troubleshooting.md", "reference/fleet.md"} {
+		text, err := os.ReadFile("../../../docs/" + page)
+		must(t, err)
+		for _, code := range regexp.MustCompile("`([a-z-]+)`").FindAllStringSubmatch(string(text), -1) {
+			e.add(fmt.Sprintf("sluice_problems{code=%[1]q}\nsluice_fleet_problem_edges{code=%[1]q}\n", code[1]))
+		}
+	}
+}
+
 func (e exported) check(t *testing.T, q query) {
 	known := map[string]bool{"job": true, "instance": true} // Prometheus adds them
 	for _, selector := range selectorPattern.FindAllStringSubmatch(q.expr, -1) {
@@ -198,6 +209,7 @@ func TestRulesDashboardAndGuideMatchRunningNodes(t *testing.T) {
 		promtool(t, scrape, "check", "metrics")
 		all.add(scrape)
 	}
+	all.addProblemCodes(t)
 	queries := append(alertQueries(t), dashboardQueries(t)...)
 	if len(queries) < 50 {
 		t.Fatalf("only %d expressions were found", len(queries))
