@@ -28,6 +28,7 @@ const (
 	steppedClock // by any amount
 	wrongClock   // by enough to be reported, here or at the core
 	revoking     // at the core
+	shortOfSpace // the core is
 )
 
 // causes has the events at a site, in this round and in the whole run.
@@ -76,6 +77,9 @@ var alarms = map[string]cause{
 	timestampsCode:    steppedClock | wrongClock, // an edge that has just booted believes its core
 
 	"command-unclaimed": revoking,
+	"backlog-at-risk":   shortOfSpace,
+	"edges-waiting":     shortOfSpace,
+	"upstream-full":     shortOfSpace,
 }
 
 // fleetAlarms is the same for the problems that stay in the list of edges for a day.

@@ -83,10 +83,10 @@ func (d *database) query(statement string) ([]string, error) {
 	return d.server.TrySQL(statement)
 }
 
-// rows counts the rows of each reading.
-func (d *database) rows() (map[ledger.ID]int, error) {
+// rows counts the rows of each message of a topic that begins with an id.
+func (d *database) rows(topic string) (map[ledger.ID]int, error) {
 	firstWords, err := d.query(`SELECT split_part(coalesce(body::text, convert_from(raw_body, 'UTF8')), ' ', 1)
-		FROM readings WHERE topic = '` + readings + `'`)
+		FROM readings WHERE topic = '` + topic + `' AND substr(coalesce(raw_body, '1'), 1, 1) <> '\x00'`)
 	counts := map[ledger.ID]int{}
 	for _, word := range firstWords {
 		id, parseErr := strconv.Atoi(strings.TrimSpace(word))
@@ -99,7 +99,8 @@ func (d *database) rows() (map[ledger.ID]int, error) {
 // gapsInDatabase checks that the other rows are gap records for deleted commands, and that each edge with a gap has one.
 // An edge that lists none may have one too, from a disk that it has lost.
 func (s *soak) gapsInDatabase(time.Time) error {
-	rows, err := s.database.query(`SELECT DISTINCT origin, topic, body->>'topic', body->>'cause' FROM readings WHERE topic <> '` + readings + `'`)
+	rows, err := s.database.query(`SELECT DISTINCT origin, topic, body->>'topic', body->>'cause' FROM readings
+		WHERE topic NOT IN ('` + readings + `', '` + bulk + `', '` + probes + `')`)
 	if err != nil {
 		return err
 	}
@@ -121,7 +122,7 @@ func (s *soak) gapsInDatabase(time.Time) error {
 func (s *soak) inDatabase(time.Time) error {
 	before := s.database.readAtCore()
 	return s.poll(timeout, func() error {
-		rows, err := s.database.rows()
+		rows, err := s.database.rows(readings)
 		if err := errors.Join(err, s.core.consumer.catchUp()); err != nil {
 			return err
 		}
@@ -140,11 +141,14 @@ func (s *soak) inDatabase(time.Time) error {
 	})
 }
 
-func crashDatabase(st step) {
-	d := st.database
+func crashDatabase(st step) { st.withoutDatabase(func() { st.sleep(st.hold) }) }
+
+// withoutDatabase crashes the server, and starts it again after f.
+func (s *soak) withoutDatabase(f func()) {
+	d := s.database
 	d.running.Lock()
 	defer d.running.Unlock()
 	d.server.Crash()
-	st.sleep(st.hold)
+	f()
 	d.server.Start()
 }

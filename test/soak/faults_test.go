@@ -27,6 +27,7 @@ var faults = []fault{
 	{"site power cut", replicated, 1, cutSitePower},
 	{"dead host", core, 1, loseHost},
 	{"database crash", core, 1, crashDatabase},
+	{"core short of space", core | everywhere, 1, runShortOfSpace},
 	{"long absence", single | pair, 1, outlastRetention},
 	{"waiting command", single | everywhere, 1, outlastMaxAge},
 

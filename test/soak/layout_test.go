@@ -44,7 +44,7 @@ broker:
   max_message: 16KiB
   store: {segment: 256KiB, max_bytes: 3MiB}
   upstreams: {db: {url: "postgres://postgres@{database}/postgres", table: readings, timeout: {reloaded}}}
-  routes: [{topics: [readings], upstream: db}]
+  routes: [{topics: [readings, bulk, probes], upstream: db}]
 `
 	sidecarConfig = `reload: {watch: false, window: 3s}
 sidecar:

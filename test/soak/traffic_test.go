@@ -42,6 +42,7 @@ type outgoing struct {
 	id         ledger.ID
 	topic, tag string
 	level      int
+	padding    int // bytes after the body, in a post
 }
 
 func withKey(m *outgoing, rng *rand.Rand) { m.Key = fmt.Sprint(m.From, "-", m.Flow, "-", rng.IntN(4)) }
@@ -138,7 +139,8 @@ func (at *site) post(m outgoing) error {
 
 func (at *site) postTo(h *host, m outgoing) error {
 	target := "http://" + h.Addr(httpPort) + "/v1/topics/" + m.topic + "/messages"
-	request, err := http.NewRequestWithContext(at.ctx, http.MethodPost, target, bytes.NewReader(body(m.id)))
+	padded := append(body(m.id), bytes.Repeat([]byte("x"), m.padding)...)
+	request, err := http.NewRequestWithContext(at.ctx, http.MethodPost, target, bytes.NewReader(padded))
 	at.must(err)
 	request.Header.Set("Idempotency-Key", fmt.Sprint(m.id))
 	if m.Key != "" {
