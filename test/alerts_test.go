@@ -30,7 +30,7 @@ var notices = []string{
 
 // losses must raise a critical alert at once.
 var losses = []string{
-	"backlog-deleted", "dead-letters-damaged", "downlink-gap", "messages-lost", "messages-missed", "no-subscriber", "store-replaced",
+	"backlog-deleted", "dead-letters-damaged", "downlink-gap", "messages-lost", "messages-missed", "no-subscriber",
 	"upstream-loss", "new-loss", "commands-deleted",
 }
 

@@ -46,7 +46,7 @@ groups:
       # It lasts until the problem is dismissed.
       - alert: SluiceReportsALoss
         expr: >-
-          sluice_problems{code=~"backlog-deleted|dead-letters-damaged|downlink-gap|messages-lost|messages-missed|no-subscriber|store-replaced|upstream-loss"} > 0
+          sluice_problems{code=~"backlog-deleted|dead-letters-damaged|downlink-gap|messages-lost|messages-missed|no-subscriber|upstream-loss"} > 0
           unless (sluice_problems{code=~"no-subscriber|upstream-loss"} and on (instance) ALERTS{alertname="SluiceUpstreamLostMessages"})
           unless (sluice_problems{code="messages-lost"} and on (instance) ALERTS{alertname=~"SluiceLostMessages|SluiceBrokerStoreIsDamaged"})
         labels: {severity: critical}

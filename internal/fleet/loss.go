@@ -26,7 +26,7 @@ func (f *Figures) SetLost(messages int64, newest time.Time) {
 
 // lossCodes are the problems that mean a loss, which may have no gap record.
 var lossCodes = []string{
-	"backlog-deleted", "dead-letters-damaged", "downlink-gap", "messages-lost", "messages-missed", "no-subscriber", "store-replaced", "upstream-loss",
+	"backlog-deleted", "dead-letters-damaged", "downlink-gap", "messages-lost", "messages-missed", "no-subscriber", "upstream-loss",
 }
 
 // showsNewLoss reports whether the figures show a loss that those of the previous report did not. In doubt it says
