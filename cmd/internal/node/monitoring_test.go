@@ -110,6 +110,8 @@ func scrapeFleet(t *testing.T) (scrapes []string) {
 		time.Sleep(3 * time.Minute)
 		scrapes = append(scrapes, adminClient{t: t, network: network, addr: edge.Addr(node.Admin)}.expect("/metrics", http.StatusOK))
 		edge.Stop()
+		degraded := fleet.Report{Edge: "degraded", Figures: fleet.Figures{Status: "degraded", Problem: "unrouted-topic"}}
+		must(t, core.Broker().Edges().Report(degraded, fleet.Peer{}))
 		for _, pause := range []time.Duration{time.Minute, 15 * time.Minute} {
 			time.Sleep(pause)
 			scrapes = append(scrapes, adminClient{t: t, network: network, addr: adminAddr}.expect("/metrics", http.StatusOK))
@@ -196,7 +198,7 @@ func (e exported) check(t *testing.T, q query) {
 	}
 	for _, grouping := range groupingPattern.FindAllStringSubmatch(q.expr+q.text, -1) {
 		for label := range strings.SplitSeq(grouping[1]+grouping[2], ", ") {
-			if !known[label] {
+			if label != "" && !known[label] { // on () names none
 				t.Errorf("no metric of %s has the label %s", q.expr, label)
 			}
 		}
