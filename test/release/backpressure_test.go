@@ -12,7 +12,7 @@ import (
 // letters or duplicates, and meanwhile forwards another.
 func TestReleasedEdgeWaitsForACoreThatIsShortOfSpace(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, releases, func(t *testing.T, released *version) {
+	eachRelease(t, since(firstRelease), func(t *testing.T, released *version) {
 		hub := newCore(t, "")
 		c := newForwardingCore(t, hub)
 		c.editConfig("segment: 256KiB", "segment: 256KiB, max_bytes: 1MiB")

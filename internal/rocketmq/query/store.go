@@ -30,16 +30,19 @@ type Store struct {
 	Pops    *pop.Service  // nil in a standby
 	Missed  *missed.Table // nil in a standby
 
-	caughtUp bool                                       // see CaughtUp
-	backlogs map[*spool.Queue]map[string]missed.Backlog // of one pass; see Addressed
+	caughtUp bool             // see CaughtUp
+	backlogs *backlogsByQueue // of one pass; a pointer keeps the Store comparable
 }
+
+// backlogsByQueue has the results of missed.Table.Backlogs for all groups.
+type backlogsByQueue map[*spool.Queue]map[string]missed.Backlog
 
 // CaughtUp waits once for dispatch, and returns a Store whose lags do not wait again. It is for one pass over all groups,
 // by one goroutine.
 func (s *Store) CaughtUp() *Store {
 	s.Spool.CatchUp()
 	pass := *s
-	pass.caughtUp, pass.backlogs = true, map[*spool.Queue]map[string]missed.Backlog{}
+	pass.caughtUp, pass.backlogs = true, &backlogsByQueue{}
 	return &pass
 }
 
@@ -166,10 +169,10 @@ func (s *Store) Addressed(group string, q *spool.Queue) (b missed.Backlog, ok bo
 		b, ok = s.Missed.Backlogs(q, s.end(q), group)[group]
 		return b, ok
 	}
-	all, known := s.backlogs[q]
+	all, known := (*s.backlogs)[q]
 	if !known {
 		all = s.Missed.Backlogs(q, s.end(q), "")
-		s.backlogs[q] = all
+		(*s.backlogs)[q] = all
 	}
 	b, ok = all[group]
 	return b, ok
