@@ -141,8 +141,11 @@ func TestServerEndsWithTheNewestRetainedValue(t *testing.T) {
 		heal := c.wan.Block(b.ip, cloudIP)
 		b.boot()
 		sensor, watcher := b.client(""), c.client("tank")
-		for _, level := range numbered("old", 1500) {
+		for i, level := range numbered("old", 1500) {
 			sensor.retain(0, "tank", level)
+			if i == 0 { // until the route knows of the outage, a part of the burst could become its live data
+				time.Sleep(time.Minute)
+			}
 		}
 		time.Sleep(settleTime)
 		heal()
