@@ -16,7 +16,6 @@ import (
 	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/internal/backpressure"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -121,7 +120,7 @@ func (w *backlogWatch) mayWait(r backpressure.Route) bool {
 func (w *backlogWatch) markHalted(routes []backpressure.Route) {
 	halted := map[[2]string]bool{}
 	for _, l := range w.lanes.Status().Lanes {
-		halted[[2]string{l.Upstream, l.Topic}] = l.State == lanes.Offline || l.State == lanes.Stalled || l.State == lanes.DiskFull
+		halted[[2]string{l.Upstream, l.Topic}] = l.State.Halts()
 	}
 	for i, r := range routes {
 		routes[i].Halted = halted[[2]string{r.Upstream, r.Topic}]

@@ -16,7 +16,7 @@ const (
 	Online     State = "online"     // the upstream has responded, and nothing waits or acknowledgements come
 	Unverified State = "unverified" // the upstream has not responded yet, and nothing has failed
 	Throttled  State = "throttled"  // held back by the rate, the daily budget, or at the upstream's wish
-	Blocked    State = "blocked"    // messages wait behind one that was refused for good
+	Blocked    State = "blocked"    // messages wait behind one that was rejected permanently
 	Offline    State = "offline"    // the upstream cannot be reached, or refuses for now
 	Stalled    State = "stalled"    // there is a backlog, and neither acknowledgements nor refusals come
 	DiskFull   State = "disk-full"  // the lane must store something to go on, and there is no room
@@ -26,6 +26,9 @@ const (
 func States() []State {
 	return []State{Online, Unverified, Throttled, Blocked, Offline, Stalled, DiskFull}
 }
+
+// Halts reports whether a backlog does not move in this state. A blocked lane forwards its other keys.
+func (s State) Halts() bool { return s == Offline || s == Stalled || s == DiskFull }
 
 // Status is a snapshot of a Set. All lists are sorted by upstream, then topic.
 type Status struct {
@@ -38,7 +41,7 @@ type Status struct {
 type Counts struct {
 	Sent       int64 `json:"sent"`       // given to a sender, each attempt counted
 	Forwarded  int64 `json:"forwarded"`  // acknowledged by the upstream
-	Parked     int64 `json:"parked"`     // refused for good, now dead letters
+	Parked     int64 `json:"parked"`     // rejected permanently, now dead letters
 	Held       int64 `json:"held"`       // put aside behind a blocked key
 	Filtered   int64 `json:"filtered"`   // not wanted by the rule's filter
 	Superseded int64 `json:"superseded"` // left out because a newer value went first

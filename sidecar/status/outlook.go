@@ -23,10 +23,8 @@ func drain(backlog int64, o Outlook, linger time.Duration) *time.Duration {
 	return new(time.Duration(seconds * float64(time.Second)))
 }
 
-// halted reports whether a lane has a backlog that does not move. A blocked lane forwards its other keys.
-func halted(l *lanes.LaneStatus) bool {
-	return l.Backlog > 0 && (l.State == lanes.Offline || l.State == lanes.Stalled || l.State == lanes.DiskFull)
-}
+// halted reports whether a lane has a backlog that does not move.
+func halted(l *lanes.LaneStatus) bool { return l.Backlog > 0 && l.State.Halts() }
 
 func (o *Outlook) add(other Outlook) {
 	o.BacklogBytes += other.BacklogBytes

@@ -60,6 +60,12 @@ func (c *routingCore) send(topic string, bodies ...string) {
 	conn := connect(c.t, client.Options{Network: c.network})
 	must(c.t, admin.CreateTopic(c.t.Context(), conn, c.Addr(node.Broker), oneQueue(topic)))
 	time.Sleep(time.Second)
+	c.sendAndClose(conn, topic, bodies)
+}
+
+// sendAndClose sends messages through a connection, closes it, and waits some seconds.
+func (c *routingCore) sendAndClose(conn *client.Client, topic string, bodies []string) {
+	c.t.Helper()
 	producer, err := conn.NewProducer(client.ProducerOptions{Group: "test"})
 	must(c.t, err)
 	for _, body := range bodies {

@@ -34,14 +34,7 @@ func (c *routingCore) startShop(settings ...string) *member {
 func (c *routingCore) sendAt(shop *member, topic string, bodies ...string) {
 	c.t.Helper()
 	conn := connect(c.t, client.Options{Network: c.network, NameServers: []string{shop.Addr(node.SidecarRocketMQ)}})
-	producer, err := conn.NewProducer(client.ProducerOptions{Group: "test"})
-	must(c.t, err)
-	for _, body := range bodies {
-		_, err := producer.Send(c.t.Context(), client.NewMessage(topic, []byte(body)))
-		must(c.t, err)
-	}
-	must(c.t, conn.Close())
-	time.Sleep(15 * time.Second)
+	c.sendAndClose(conn, topic, bodies)
 }
 
 func (c *routingCore) expectStored(topic string, want int64) {
