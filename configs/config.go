@@ -387,7 +387,7 @@ type Upstream struct {
 	Kind string `koanf:"kind" oneof:"rocketmq,nats,kafka,mqtt,http,postgres"`
 
 	// URLs of the servers or, for kind `rocketmq`, of gateways, as a list or separated by commas. Kind `http` takes one, which
-	// is a template. Kind `postgres` takes one, which names the database and may have a login and `sslmode`.
+	// is a template. Kind `postgres` takes one, in libpq's format, which may list a primary and its standbys.
 	URL string `koanf:"url" join:","`
 	// A NATS server's authentication token, a bearer token for HTTP or Kafka or, for kind `rocketmq`, a token of `sluice edge token` to join
 	// with at the first start. An edge that has joined no longer needs it.

@@ -121,6 +121,9 @@ func (c *Config) completeUpstreamsOf(f Forwarding, expansions map[string]expansi
 				u.URL = ""
 			}
 		}
+		if u.Kind == KindPostgres {
+			c.completePostgres(key, &u)
+		}
 		if encryptedURL.MatchString(u.URL) && u.TLS.CA+u.TLS.Cert != "" && !c.given(key+".tls.enabled") {
 			u.TLS.Enabled = true
 		}
@@ -129,4 +132,4 @@ func (c *Config) completeUpstreamsOf(f Forwarding, expansions map[string]expansi
 }
 
 // encryptedURL has the schemes of all kinds, so that one of another kind causes no second error.
-var encryptedURL = regexp.MustCompile(`^\s*(?i:wss|tls|https|mqtts|ssl|sasl_ssl)://|^\s*(?i:postgres(ql)?)://.*\?sslmode=(require|verify-)`)
+var encryptedURL = regexp.MustCompile(`^\s*(?i:wss|tls|https|mqtts|ssl|sasl_ssl)://`)

@@ -129,6 +129,9 @@ func shown(n *node, v reflect.Value) string {
 // webURL matches the start of a URL that can have a secret in its path or query.
 var webURL = regexp.MustCompile(`(?i)^(,\s*)?(http|ws)s?://`)
 
+// passwordParameter matches a password in the query of a database's URL.
+var passwordParameter = regexp.MustCompile(`(?i)([?&]\w*password=)[^&]*`)
+
 // nextURL finds the start of each further URL in a list. A comma alone may be part of a password.
 var nextURL = regexp.MustCompile(`,\s*\w+://`)
 
@@ -144,6 +147,7 @@ func withoutSecrets(text string) string {
 		if at := strings.LastIndexByte(part, '@'); at >= 0 {
 			part = masked + part[at:]
 		}
+		part = passwordParameter.ReplaceAllString(part, "${1}"+masked)
 		if part = starts[i] + part; webURL.MatchString(part) {
 			part = link.MaskResource(part)
 		}

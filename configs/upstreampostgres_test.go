@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -24,10 +25,13 @@ func TestPostgresUpstreamIsChecked(t *testing.T) {
 		url + `table: t, user: v`:                "give only one",
 		url + `table: t, token: hunter2`:         "applies only to kind",
 		`url: "postgres://db", table: t`:         "here or in the url",
-		`url: "postgres://u:hunter2@db", password: p, table: t`:                  "give only one",
-		`url: "postgres://u@db?password=hunter2", table: t`:                      "the only parameter",
-		`url: "postgres://u@db?sslmode=disable", table: t, tls: {enabled: true}`: "sslmode=disable",
-		`url: "kafka://a", table: t`:                                             "applies only to kind postgres",
+		`url: "postgres://u:hunter2@db", password: p, table: t`:                        "give only one",
+		`url: "postgres://u@db?passfile=hunter2", table: t`:                            "passfile is not supported",
+		`url: "postgres://u@db?sslrootcert=a", table: t, tls: {ca: b}`:                 "give only one",
+		`url: "postgres://u@db?sslcert=a", table: t`:                                   "both cert and key",
+		`url: "postgres://u@a:1,[::1]:2/plant?target_session_attrs=primary", table: t`: "",
+		`url: "postgres://u@db?sslmode=disable", table: t, tls: {enabled: true}`:       "sslmode=disable",
+		`url: "kafka://a", table: t`:                                                   "applies only to kind postgres",
 	} {
 		_, err := loadPostgres(keys)
 		if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2")) {
@@ -44,10 +48,27 @@ func TestSSLModeImpliesTLS(t *testing.T) {
 }
 
 func TestOverlayCannotSetSQL(t *testing.T) {
-	for _, keys := range []string{`statement: "select $1"`, `table: other`, `url: "postgres://u@other"`} {
+	for _, keys := range []string{`statement: "select $1"`, `table: other`, `url: "postgres://u@other"`, `url: "postgres://u@db?sslrootcert=/etc/shadow"`} {
 		err := Overlay{Name: "overlay", Text: "sidecar: {upstreams: {db: {" + keys + "}}}"}.Check()
 		if err == nil || !strings.Contains(err.Error(), "an overlay can set only") {
 			t.Errorf("%s: got %v", keys, err)
 		}
+	}
+}
+
+func TestFilesOfADatabaseURLAreWatched(t *testing.T) {
+	c, err := loadPostgres(`url: "postgres://u@db?channel_binding=require&sslrootcert=/ca.pem&sslcert=/c.pem&sslkey=/k.pem", table: t`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := c.Sidecar.Upstreams["db"].TLS; got != (ClientTLS{true, "/ca.pem", "/c.pem", "/k.pem"}) || !slices.Contains(c.Files(), "/ca.pem") {
+		t.Errorf("got %+v and the files %q", got, c.Files())
+	}
+}
+
+func TestPasswordParameterIsMasked(t *testing.T) {
+	const want = "postgres://db/plant?user=u&password=" + masked + "&sslmode=require"
+	if got := withoutSecrets("postgres://db/plant?user=u&password=hunter2,x&sslmode=require"); got != want {
+		t.Errorf("got %s", got)
 	}
 }

@@ -22,8 +22,8 @@ import (
 // notices need no action, so they raise no alert. Every other code must raise exactly one.
 var notices = []string{
 	// Of a process.
-	"backlog-paced", "broker-away", "command-unclaimed", "deduplication-window-short", "downlink-repeats", "file-order-guessed",
-	"group-dead-letters", "mqtt-downgraded", "standby", "token-unused", "upstream-at-least-once", "upstream-quota",
+	"backlog-paced", "broker-away", "command-unclaimed", "database-encoding", "deduplication-window-short", "downlink-repeats", "file-order-guessed",
+	"group-dead-letters", "mqtt-downgraded", "small-batches", "standby", "token-unused", "upstream-at-least-once", "upstream-quota",
 	// In the list of edges.
 	"budget-low", "config-behind", "never-reported", "rate-limited", "revoked", "rolled-back", "stopped",
 }

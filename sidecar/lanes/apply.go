@@ -112,8 +112,9 @@ func (s *Set) apply(to Settings, rollBack bool) {
 	resume, _ := s.pause(s.forwardersOf(handovers)) // a late batch finds its cursor gone, and is sent again
 	defer resume()
 	defer suspendReplaced(old, to.Upstreams)()
+	_, logEnd, _ := s.spool.Extent()
 	s.saveHistory(func(all records) {
-		all.remember(to)
+		all.remember(to, logEnd)
 		for _, h := range handovers {
 			all.succeed(h.from, h.to)
 		}

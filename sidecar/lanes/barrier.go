@@ -69,9 +69,9 @@ func (f *forwarder) reportPastBarrier(t *transmission, r forward.Result) {
 	if r.Probed != nil {
 		at, stored = r.Probed.Offset, r.Probed.Stored
 	}
-	ledger := t.entry.scheduler.deliveries
+	ledger := t.owner.deliveries
 	if stored && at >= t.barrier && ledger != nil {
-		source := t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track)
+		source := t.owner.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track)
 		ledger.Report(source, at, at+1, forward.CauseReordered)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/upstream"
@@ -31,6 +32,8 @@ type records map[string]record
 type record struct {
 	// Destination is where the name led when it was last configured. Empty if the sender does not say.
 	Destination string `json:"destination,omitempty"`
+	// RetargetedAt is where the spool's log ended when the upstream last began to store messages in another way; see forward.Sharing.
+	RetargetedAt int64 `json:"retargeted_at,omitempty"`
 	// Heir takes over each of its cursors that loses its lane.
 	Heir string `json:"heir,omitempty"`
 	// Formerly lists the upstreams whose cursors it has taken over.
@@ -79,10 +82,13 @@ func (h *history) update(change func(records)) error {
 	return err
 }
 
-// remember records the destinations and filters of settings.
-func (all records) remember(to Settings) {
+// remember records the destinations and filters of settings that apply when the log ends at logEnd.
+func (all records) remember(to Settings, logEnd int64) {
 	for name, u := range to.Upstreams {
 		r := all[name]
+		if sharing := featuresOf(u).Sharing; sharing != nil && r.Destination != "" && !sharing.SameTarget(r.Destination) {
+			r.RetargetedAt = logEnd
+		}
 		r.Destination, r.Lanes = destinationOf(u), nil
 		all[name] = r
 	}
@@ -151,9 +157,11 @@ func (r record) filterOf(topic string) string {
 
 func (f filterUse) matches(topic string) bool { return (&Rule{Topics: f.Topics}).Matches(topic) }
 
-func destinationOf(u Upstream) string {
+func destinationOf(u Upstream) string { return featuresOf(u).Destination }
+
+func featuresOf(u Upstream) forward.Features {
 	if u.Sender == nil {
-		return ""
+		return forward.Features{}
 	}
-	return upstream.Adapt(u.Sender).Features().Destination
+	return upstream.Adapt(u.Sender).Features()
 }

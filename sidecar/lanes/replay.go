@@ -140,9 +140,9 @@ func (f *forwarder) restartSources(from int64, renew bool) {
 	for i, e := range newEntries(r, f) {
 		if ledger := e.scheduler.deliveries; ledger != nil {
 			if i > 0 || renew {
-				ledger.Replay(e.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), mainTrack), from)
+				ledger.Replay(e.scheduler.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), mainTrack), from)
 			}
-			ledger.Repeat(e.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), liveTrack), from)
+			ledger.Repeat(e.scheduler.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), liveTrack), from)
 		}
 	}
 }

@@ -98,6 +98,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 			result.Err = errNotWanted
 			return
 		}
+		t.chooseLedger(r)
 		if probe {
 			t.limit.Messages, t.limit.Bytes, t.looksAhead = probeReach, probeReachBytes, true
 		}
@@ -116,7 +117,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		}
 		t.outgoing = len(b.out)
 		t.weigh(b.bytes, b.bytes)
-		batch := r.batch(t.entry.source(name, topic, letters[0].QueueID, o.track), policy, b.out)
+		batch := r.batch(t.owner.source(name, topic, letters[0].QueueID, o.track), policy, b.out)
 		batch.Unrefused, batch.Probe, batch.OwnSeries = o.unrefused, probe, t.entry.independent()
 		batch.Once, batch.KeepsContent = o.once, s.o.Reject != nil && o.track == replayTrack
 		batch.KeepKeyOrder = batch.KeepKeyOrder || policy.Order == streams.LatestWins

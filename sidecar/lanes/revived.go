@@ -209,7 +209,7 @@ func (f *forwarder) reportRevived(r *route, from, to int64) {
 			continue
 		}
 		for track := range replayTrack {
-			source := e.source(r.Upstream, f.queue.Topic(), f.queue.ID(), track)
+			source := e.scheduler.source(r.Upstream, f.queue.Topic(), f.queue.ID(), track)
 			n, _ := ledger.Note(source)
 			sent := min(to, max(n.Sent, n.Acked))
 			ledger.Report(source, from, min(n.First, sent), forward.CauseReordered)

@@ -16,6 +16,7 @@ import (
 
 // use reads a batch, sends it, and settles it after the earlier batches of its track.
 func (f *forwarder) use(ctx context.Context, t *transmission) {
+	t.chooseLedger(f.lane.route.Load())
 	f.lock()
 	if f.starting { // for a permit of another upstream
 		f.unlock()
@@ -29,7 +30,7 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 		f.unlock()
 		return
 	}
-	divert := f.divertLocked(t.entry)
+	divert := f.divertLocked(t)
 	f.unlock()
 
 	// A batch that ends without reaching the sender, as one of traces can, must hold back the next one itself.
@@ -297,18 +298,18 @@ func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message
 
 // divertLocked returns a function that reports the messages which another upstream of the route may have
 // too. The function may block, so it is called without mu.
-func (f *forwarder) divertLocked(via *entry) func() {
-	if len(f.entries) == 1 || f.sentVia == via {
+func (f *forwarder) divertLocked(t *transmission) func() {
+	if len(f.entries) == 1 || f.sentVia == t.entry || t.unprepared != nil {
 		return func() {}
 	}
-	f.sentVia = via
+	f.sentVia = t.entry
 	all, name, q := f.entries, f.lane.upstream, f.queue
 	from := [...]int64{f.cursor.Offset(), f.spanFrom(liveTrack, 0, q.DispatchedMax()).from}
 	return func() {
 		for i := range all {
-			if e := &all[i]; e != via && e.scheduler.deliveries != nil {
+			if s := all[i].scheduler; s != t.owner && s.deliveries != nil {
 				for track, offset := range from {
-					e.scheduler.deliveries.Divert(e.source(name, q.Topic(), q.ID(), track), offset)
+					s.deliveries.Divert(s.source(name, q.Topic(), q.ID(), track), offset)
 				}
 			}
 		}
@@ -322,7 +323,8 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 	if t.outgoing == 0 {
 		return forward.Result{}
 	}
-	batch := t.route.batch(t.entry.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.policy, b.out)
+	batch := t.route.batch(t.owner.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.policy, b.out)
+	batch.Peers = f.lane.set.peers(t, &batch)
 	batch.Continues, batch.Probe, batch.Borrowed = t.previous != nil, t.looksAhead, t.borrowed
 	batch.MaySetAside = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
 	if o := &f.lane.set.o; o.Reject != nil {

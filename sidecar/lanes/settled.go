@@ -18,8 +18,8 @@ func (f *forwarder) recordSkips(t *transmission, err error) {
 	if err != nil {
 		skips = t.outgoing < len(t.fates) || !errors.Is(err, forward.ErrUnavailable)
 	}
-	if e := t.entry; e.scheduler.deliveries != nil && (skips || f.snapshot().live != nil) {
-		e.scheduler.deliveries.Skip(e.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.from)
+	if s := t.owner; s.deliveries != nil && (skips || f.snapshot().live != nil) {
+		s.deliveries.Skip(s.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.from)
 	}
 }
 

@@ -133,7 +133,7 @@ func (all entries) abandon(b *blocker) (mayBeStored bool) {
 	f := b.forwarder
 	for i := range all {
 		e := &all[i]
-		source := e.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), b.track)
+		source := e.scheduler.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), b.track)
 		if e.scheduler.deliveries == nil || e.scheduler.sender.Load().UseLedger == nil { // nothing shows that it has not
 			mayBeStored = true
 			continue

@@ -55,7 +55,8 @@ type transmission struct {
 	window *forward.Window // replaces the scheduler's, and has the same lock; see independent.go
 
 	corrections timestamps.View
-	unprepared  error // why the batch must not be sent; see scheduler.run
+	unprepared  error      // why the batch must not be sent; see scheduler.run
+	owner       *scheduler // whose ledger has the delivery state of the batch; see chooseLedger
 
 	// Only for a forwarder.
 	span
@@ -79,7 +80,7 @@ type transmission struct {
 
 func (s *scheduler) issueLocked(e *entry, live bool, size int64) *transmission {
 	t := &transmission{
-		entry: e, sender: s.sender.Load(), limit: s.settings.Load().Limit, live: live, profile: s.profile, budget: s.limits.DailyBudget,
+		entry: e, owner: s, sender: s.sender.Load(), limit: s.settings.Load().Limit, live: live, profile: s.profile, budget: s.limits.DailyBudget,
 		queue: &s.backlog, flow: e.backlog.flow, buffered: true, inFlight: true, since: time.Now(), reroutes: s.reroutes, serial: e.serial,
 	}
 	if live {
@@ -218,15 +219,6 @@ func (t *transmission) weigh(read, outgoing int) {
 	})
 }
 
-// source returns the name by which the entry's upstream knows a track of the lane to the named upstream.
-func (e *entry) source(name, topic string, queue int32, track int) forward.Source {
-	s := forward.Source{Topic: topic, Queue: int(queue), Track: track}
-	if e.scheduler.name != name {
-		s.For = name
-	}
-	return s
-}
-
 // awaitOthers tells the watchdog that the permit waits for other batches, which are watched themselves.
 func (t *transmission) awaitOthers() { t.locked(func(*scheduler) { t.extension = day }) }
 
@@ -244,6 +236,9 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 		}
 	})
 	b.Sending = t.sending
+	if t.owner != t.entry.scheduler {
+		b.Ledger = t.owner.deliveries
+	}
 	switch {
 	case t.unprepared != nil:
 		pending = forward.Result{Err: t.unprepared}

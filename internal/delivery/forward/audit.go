@@ -146,7 +146,7 @@ func (c *Core) pass(ctx context.Context, withSources bool) *round {
 		c.checkLogs(ctx, r, c.ledger.tails.Select(c.questions.Doubts), maxIntactChecks)
 	}
 	if c.questions.FindCursor != nil && (withSources || r.unconfirmed) {
-		for st := range c.ledger.allStates() {
+		for st := range c.auditedStates() {
 			if ctx.Err() == nil {
 				c.checkSource(ctx, r, st)
 			}

@@ -7,7 +7,8 @@ import (
 
 // A CursorQuery describes a cursor at which a receiver has acknowledged messages of a source.
 type CursorQuery struct {
-	Note *Note
+	Ledger *Ledger
+	Note   *Note
 	// The cursor's place. LeftAt is 0 if the source still uses it.
 	PreviousSite
 	// Unchecked means that messages were sent before the process started, and no cursor has settled them yet.
@@ -46,7 +47,7 @@ func (c *Core) checkSource(ctx context.Context, r *round, st *State) {
 	switch {
 	case sending:
 		r.skipped = true
-	case !hasCursor, confirmed(&CursorQuery{&n, PreviousSite{Site: n.Site, Landed: n.Landed}, unchecked}, c.checkCursor):
+	case !hasCursor, confirmed(&CursorQuery{st.ledger, &n, PreviousSite{Site: n.Site, Landed: n.Landed}, unchecked}, c.checkCursor):
 		if st.tryLock() { // else its next request or the next pass does this
 			st.applyPartitionLoss()
 			st.unlock()
@@ -55,7 +56,7 @@ func (c *Core) checkSource(ctx context.Context, r *round, st *State) {
 		}
 	}
 	if n.PreviousSite.Site.Broker != "" {
-		confirmed(&CursorQuery{Note: &n, PreviousSite: n.PreviousSite}, checkPreviousCursor)
+		confirmed(&CursorQuery{Ledger: st.ledger, Note: &n, PreviousSite: n.PreviousSite}, checkPreviousCursor)
 	}
 }
 
@@ -115,9 +116,9 @@ func (s *State) unchecked() bool { return s.inherited > s.Acked }
 
 // checkInherited checks the cursors of a dead letter's queue, if that is still due after a crash. Once the
 // letter has been sent and removed, its offset would look like a message that those cursors have lost.
-func (c *Core) checkInherited(ctx context.Context, letters Source) {
+func (c *Core) checkInherited(ctx context.Context, l *Ledger, letters Source) {
 	for source := (Source{Topic: letters.Topic, Queue: letters.Queue, For: letters.For}); source.Spooled(); source.Track++ {
-		st := c.ledger.lookup(source)
+		st := l.lookup(source)
 		if st == nil || c.questions.FindCursor == nil || st.starting.LockContext(ctx) != nil { // a pass may be reading it
 			continue
 		}

@@ -110,6 +110,10 @@ type Batch struct {
 	Unrefused bool
 	// Once says that a refusal of these dead letters needs no experiment, because they are tried again later.
 	Once bool
+	// Ledger, if not nil, is that of the preferred upstream, whose cursors the receiver has. Source is then as it is there.
+	Ledger *Ledger
+	// Peers names the other upstreams that store these messages in the same way, and says whether each still has a route for them.
+	Peers map[string]bool
 	// Sending, if not nil, is called by Start before each request, and so after look-ups and logins.
 	Sending func()
 }

@@ -28,6 +28,7 @@ type Core struct {
 	refusingSince atomic.Pointer[time.Time] // the receiver has refused every request since then; nil if not the last one
 	failedProbes  atomic.Int64              // since it last stored a message
 
+	guests    guestLedgers
 	questions Questions
 	audit     auditSignals
 	loading   longlock.Attempt // guards loaded
@@ -41,7 +42,7 @@ var cores atomic.Uint64
 // New returns the Core of a driver, with a ledger in memory.
 func New(d Driver, log *slog.Logger) *Core {
 	c := &Core{driver: d, id: cores.Add(1)}
-	c.audit.wake = wake.NewSignal()
+	c.audit.wake, c.guests.all = wake.NewSignal(), map[*Ledger]bool{}
 	c.audit.acknowledged.Store(new(time.Time))
 	if auditor, ok := d.(Auditor); ok {
 		c.questions = auditor.Questions()

@@ -36,6 +36,9 @@ func (s *State) adopt(c *Cursor) {
 func (t *Transfer) Resume(site Site, c *Cursor) {
 	s, first := t.State, t.slots[t.next].Offset
 	site.Store, site.Cursor, site.Boot = unique.Make(c.Store).Value(), c.Cursor, c.Boot
+	if t.Ledger != nil && s.Site.Store == site.Store { // the source stays the preferred upstream's
+		site.Cluster = s.Site.Cluster
+	}
 	returnedAt := first
 	if c.Next == 0 {
 		site.First, returnedAt = first, 0

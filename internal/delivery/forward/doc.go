@@ -18,7 +18,7 @@
 // refusal decides what becomes of a refused message, and refused.go carries that out.
 //
 // A Ledger holds the durable State of each source, and outlives senders. The ledgers of a spool share a Table, which
-// keeps the states packed and saves them (table.go).
+// keeps the states packed and saves them (table.go). Upstreams that lead to one receiver can share its cursors (sharing.go).
 //
 // Only this package locks a State. Lock order: Core.loading, State.starting, a source's State,
 // which may be held across network calls, then the Table. A route's

@@ -3,6 +3,7 @@ package forward
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -104,4 +105,42 @@ func (s *State) share(from, to int64) error {
 		s.SharedFrom, s.SharedTo, s.SharedFingerprint = from, to, fingerprint
 	}
 	return err
+}
+
+// ForkedAt returns when a source with State.FindsCopies last met a cursor that another history of the spool has moved, in
+// Unix milliseconds, or 0. A restored broker gets the messages of that history again from its edges, in any queue and at any offset.
+func (t *Transfer) ForkedAt() int64 { return t.State.ledger.forkedAt.Load() }
+
+// noteFork sets the time for Transfer.ForkedAt, which is saved before the next request.
+func (s *State) noteFork() {
+	s.ForkedAt = time.Now().UnixMilli()
+	s.ledger.forkedAt.Store(s.ForkedAt)
+}
+
+func (l *Ledger) restoreFork(n *Note) { l.forkedAt.Store(max(l.forkedAt.Load(), n.ForkedAt)) }
+
+// ReportCopies reports that another history of the spool may have delivered the messages in [from, to). It extends the
+// range of an earlier call, so that a source keeps one for each fork.
+func (t *Transfer) ReportCopies(from, to int64) {
+	l := t.State.ledger
+	if l.extendCopies(t.Source, from, to) {
+		l.table.flush()
+	} else {
+		l.Report(t.Source, from, to, CauseNewEpoch)
+	}
+}
+
+func (l *Ledger) extendCopies(source Source, from, to int64) (found bool) {
+	l.table.mu.Lock()
+	defer l.table.mu.Unlock()
+	s := l.section
+	for i := range s.ranges {
+		if r := &s.ranges[i]; r.Source == source && r.Cause == CauseNewEpoch && r.From <= from && r.At.UnixMilli() >= l.forkedAt.Load() {
+			s.duplicates += uint64(max(to-r.To, 0))
+			r.To = max(r.To, to)
+			l.table.markDueLocked(rowID{section: s})
+			return true
+		}
+	}
+	return false
 }

@@ -71,6 +71,8 @@ type Ledger struct {
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
 	handovers    atomic.Uint64 // calls of Inherit, which brings positions that no sender has checked
+	servedBy     atomic.Uint64 // id of the Core that has delivered the last message
+	forkedAt     atomic.Int64  // the latest Note.ForkedAt
 	remembered   atomic.Int64  // outcomes in the memory of all sources
 }
 
@@ -83,6 +85,7 @@ func (t *Table) NewLedger(o LedgerOptions) *Ledger {
 		l.targets.restore(&s.Note)
 		l.tails.join(s)
 		l.restoreProof(&s.Note)
+		l.restoreFork(&s.Note)
 	}
 	return l
 }
@@ -223,9 +226,14 @@ func (l *Ledger) keepPositions(ctx context.Context) {
 }
 
 // SourceName returns the name by which a broker knows the source of a note.
-func (l *Ledger) SourceName(n *Note) string {
-	return fmt.Sprintf("%s/%s/%s", n.Epoch, cmp.Or(n.Alias, l.o.Upstream), n.Source.Key())
+func (l *Ledger) SourceName(n *Note) string { return sourceName(l.o.Upstream, n) }
+
+func sourceName(upstream string, n *Note) string {
+	return fmt.Sprintf("%s/%s/%s", n.Epoch, cmp.Or(n.Alias, upstream), n.Source.Key())
 }
+
+// Name returns one that is the same in each process that runs this upstream on this spool, and differs from all others.
+func (l *Ledger) Name() string { return l.o.Edge + "/" + l.o.Epoch + "/" + l.o.Upstream }
 
 // Edge returns the id that forwarded messages carry.
 func (l *Ledger) Edge() string { return l.o.Edge }

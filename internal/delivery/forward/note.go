@@ -63,6 +63,9 @@ type Note struct {
 
 	PreviousSite PreviousSite `json:"previous_site,omitzero"`
 
+	// ForkedAt is when a receiver's cursor last showed another history of the queue, in Unix milliseconds.
+	ForkedAt int64 `json:"forked_at,omitempty"`
+
 	// Another copy of the spool has delivered [SharedFrom, SharedTo), if the last of them has SharedFingerprint.
 	SharedFrom        int64 `json:"shared_from,omitempty"`
 	SharedTo          int64 `json:"shared_to,omitempty"`

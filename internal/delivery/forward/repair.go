@@ -111,6 +111,7 @@ func (l *Ledger) Inherit(old *Ledger, chosen func(Source) bool) {
 		n.Alias = cmp.Or(n.Alias, old.o.Upstream)
 		l.targets.restore(&n)
 		l.restoreProof(&n)
+		l.restoreFork(&n)
 		s := l.State(n.Source, n.First)
 		s.lock()
 		s.dropMemory()

@@ -33,6 +33,8 @@ type Sender interface {
 type Features struct {
 	// Destination is equal for upstreams that lead to the same place. It contains no credentials.
 	Destination string
+	// Sharing is nil unless upstreams of the kind can share their cursors.
+	Sharing *Sharing
 	// Pipelined means that a source may have several batches in flight, and that the Sender applies its own timeouts.
 	Pipelined bool
 	// BatchLimit returns how many messages of a source one round trip carries, or 0 for any number. A larger batch

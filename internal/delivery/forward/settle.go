@@ -57,6 +57,7 @@ func (t *Transfer) accept(slots []Slot) {
 	t.State.acknowledgeTo(last.Offset+1, last.fingerprint)
 	t.State.fenced = 0
 	t.core.audit.acknowledged.Store(new(time.Now()))
+	t.core.noteServed(t.State.ledger)
 	t.core.closed.Store(false)
 	if !t.Source.Spooled() {
 		t.core.replays.Add(1)

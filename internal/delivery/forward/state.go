@@ -57,6 +57,9 @@ func (s *State) unlock() {
 	}
 	changed := s.stateValues != s.packed
 	table.mu.Lock()
+	if s.Site.Store != s.packed.Site.Store {
+		s.ledger.section.stores[s.Site.Store] = true
+	}
 	if changed {
 		s.packed, s.record.current = s.stateValues, s.record.current.with(s.stateValues)
 	}
@@ -100,7 +103,7 @@ var noteSeed = maphash.MakeSeed()
 // destinationHash covers the fields of a note that say where and under which name messages go.
 func destinationHash(n Note) int64 {
 	n.Site.Boot = 0
-	return int64(maphash.Comparable(noteSeed, Note{Epoch: n.Epoch, Alias: n.Alias, Site: n.Site, Target: n.Target, Keyed: n.Keyed}))
+	return int64(maphash.Comparable(noteSeed, Note{Epoch: n.Epoch, Alias: n.Alias, Site: n.Site, Target: n.Target, Keyed: n.Keyed, ForkedAt: n.ForkedAt}))
 }
 
 // announce makes durable that ms may have been sent, and where. It is called before they are.
@@ -183,8 +186,14 @@ func (s *State) fingerprintAt(ms []message.Message, offset int64) (int64, error)
 // renew begins a new epoch at first, in which the upstream recognizes no message. The upstream
 // queue stays the same.
 func (s *State) renew(first int64, cause Cause) {
-	s.ledger.Report(s.Source, first, max(s.Acked, s.Sent), cause)
-	s.Note = Note{Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Target: s.Target, Keyed: s.Keyed, Proven: s.Proven}
+	if cause == CauseNewEpoch && s.FindsCopies {
+		s.noteFork()
+	} else {
+		s.ledger.Report(s.Source, first, max(s.Acked, s.Sent), cause)
+	}
+	s.Note = Note{
+		Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Target: s.Target, Keyed: s.Keyed, Proven: s.Proven, ForkedAt: s.ForkedAt,
+	}
 	s.inherited, s.reportedTo, s.since, s.Ticket = 0, 0, Stamp{}, 0
 }
 

@@ -36,6 +36,7 @@ type Table struct {
 type section struct {
 	upstream   string
 	records    map[string][]*record // by topic; only appended to
+	stores     map[string]bool      // each Site.Store that a record has had
 	ranges     []Range              // oldest first
 	duplicates uint64               // upper bound since the process started
 }
@@ -81,7 +82,7 @@ func (t *Table) section(upstream string) *section {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.sections[upstream] == nil {
-		t.sections[upstream] = &section{upstream: upstream, records: map[string][]*record{}}
+		t.sections[upstream] = &section{upstream: upstream, records: map[string][]*record{}, stores: map[string]bool{}}
 	}
 	return t.sections[upstream]
 }
@@ -89,7 +90,7 @@ func (t *Table) section(upstream string) *section {
 // load sets the state of a source to a saved note.
 func (s *section) load(n Note) {
 	r := s.set(stateValues{Note: n, savedSent: n.Sent, savedHash: destinationHash(n), inherited: n.Sent})
-	r.staged = r.current
+	r.staged, s.stores[n.Site.Store] = r.current, true
 }
 
 // set adds or replaces the current values of a source that has no State.

@@ -15,6 +15,7 @@ import (
 // session is the part of a source's state that is not saved, and belongs to its batches in flight.
 type session struct {
 	core     uint64  // id of the Core that sent the last batch
+	lent     bool    // that Core is a failover upstream's; see Batch.Ledger
 	inFlight int32   // batches whose Wait has not returned
 	halted   bool    // a batch has failed, so none may continue it
 	failed   bool    // a request has failed, so later ones have nothing to acknowledge
@@ -28,6 +29,7 @@ type session struct {
 	// For DedupCursor.
 	fenced       uint8      // requests in a row that another holder of the cursor has made stale
 	verified     bool       // a batch has been verified
+	FindsCopies  bool       // the driver looks for what another history of the spool has delivered, or reports it; see Transfer.ForkedAt
 	Ticket       int64      // fencing token of the receiver's cursor; 0 if the cursor must be opened
 	Next         int64      // where that cursor will be when all requests in flight have been stored
 	waitingSince *time.Time // for a receiver that has left the route; nil if not waiting
@@ -84,10 +86,11 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 	if len(b.Messages) == 0 {
 		return Result{}
 	}
+	ledger := cmp.Or(b.Ledger, c.ledger)
 	if !b.Source.Spooled() {
-		c.checkInherited(ctx, b.Source)
+		c.checkInherited(ctx, ledger, b.Source)
 	}
-	st := c.ledger.State(b.Source, b.Messages[0].QueueOffset)
+	st := ledger.State(b.Source, b.Messages[0].QueueOffset)
 	t := &Transfer{
 		Batch: b, State: st, core: c, began: time.Now(),
 		attempt: attempt(c.ledger.attempts.Add(1)), afterClose: c.closed.Load(), slots: newSlots(b.Messages),
@@ -102,7 +105,10 @@ func (c *Core) Start(ctx context.Context, b Batch) Pending {
 	defer st.unlock()
 	if st.core != c.id {
 		st.dropMemory()
-		st.core, st.Ticket, st.retrying, st.search = c.id, 0, false, nil
+		if b.Ledger == nil && !st.lent { // the probes of a preferred upstream must not end a search at its failover upstream
+			st.search = nil
+		}
+		st.core, st.lent, st.Ticket, st.retrying = c.id, b.Ledger != nil, 0, false
 	}
 	t.proveInherited()
 	t.Probe = t.Probe || (st.search.probeIsDue() && !t.MayProbe && !t.Continues)

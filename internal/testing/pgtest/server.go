@@ -19,6 +19,8 @@ type Row struct {
 	Topic  string
 	Body   []byte // from either column
 	Stored time.Time
+
+	columns string // all values, for comparisons
 }
 
 // A Hook returns the SQLSTATE with which a statement fails, or "". rows are those that it would insert.
@@ -37,6 +39,7 @@ type Server struct {
 	locks    map[cursorKey]*session
 	hook     Hook
 	starts   int64
+	lastPID  uint32
 	database
 }
 
@@ -142,6 +145,8 @@ func (s *Server) accept(listener net.Listener) {
 		}
 		c := &session{server: s, conn: conn}
 		s.locked(func() {
+			s.lastPID++
+			c.pid = s.lastPID
 			if s.sessions[c] = true; s.listener != listener {
 				c.terminate()
 			}

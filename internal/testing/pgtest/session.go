@@ -11,7 +11,9 @@ import (
 type session struct {
 	server *Server
 	conn   net.Conn
+	pid    uint32
 
+	mark        [2]string // the keys of its advisory lock
 	terminated  bool
 	executing   bool // it does not wait for its client
 	lockTimeout time.Duration
@@ -46,6 +48,7 @@ func (c *session) serve() {
 		return
 	}
 	client.Send(&pgproto3.AuthenticationOk{})
+	client.Send(&pgproto3.BackendKeyData{ProcessID: c.pid, SecretKey: make([]byte, 4)})
 	client.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
 	for client.Flush() == nil && c.serveRequest(client) {
 	}

@@ -1,6 +1,7 @@
 package pgtest
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -46,6 +47,9 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 			return fail(code, "simulated failure")
 		}
 	}
+	if rows, known := c.executeOnSessions(is, p); known {
+		return rows, nil
+	}
 	switch {
 	case is("BEGIN"):
 		c.cursors, c.ended = map[cursorKey]cursor{}, make(chan struct{})
@@ -58,6 +62,7 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 	case is("SELECT set_config('lock_timeout'"):
 		c.lockTimeout = time.Duration(integer(p[0])) * time.Millisecond
 		return result{}.with(p[0], "", s.starts), nil
+	case is("EXPLAIN"), is("SELECT set_config("):
 	case is("CREATE") && !onCursors:
 		s.hasTable = true
 	case is("CREATE") && s.cursors == nil:
@@ -73,12 +78,51 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 		return c.executeOnCursors(is, p)
 	case onCursors, !s.hasTable:
 		return fail("42P01", "relation does not exist")
+	case is("WITH m AS"):
+		return s.countCopies(decodeRows(p)), nil
 	case rows != nil:
 		c.rows = append(c.rows, rows...)
 	default:
 		s.t.Errorf("unknown statement: %s", sql)
 	}
 	return nil, nil
+}
+
+// executeOnSessions runs the statements of a login.
+func (c *session) executeOnSessions(is func(prefix string) bool, p []string) (rows result, known bool) {
+	switch {
+	case is("SELECT pg_backend_pid()"):
+		return rows.with(c.pid, "off"), true
+	case is("SELECT CASE pg_backend_pid()"):
+		c.mark = [2]string(p)
+		return nil, true
+	case !is("SELECT objid") && !is("SELECT pg_terminate_backend(pid)"):
+		return nil, false
+	}
+	for other := range c.server.sessions {
+		switch {
+		case other == c, other.mark[0] != p[0]:
+		case len(p) == 1:
+			rows = rows.with(other.mark[1], "ClientRead")
+		case other.mark[1] == p[1]:
+			other.terminate()
+		}
+	}
+	return rows, true
+}
+
+// countCopies returns the number of each wanted row that the table has, from 1, and how often.
+func (s *Server) countCopies(wanted []Row) (rows result) {
+	counts := map[string]int{}
+	for _, row := range s.rows {
+		counts[row.columns]++
+	}
+	for i, row := range wanted {
+		if n := counts[row.columns]; n > 0 {
+			rows = rows.with(i+1, n)
+		}
+	}
+	return rows
 }
 
 func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (result, *pgproto3.ErrorResponse) {
@@ -92,6 +136,9 @@ func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (res
 	case is("SELECT pg_terminate_backend"):
 		return nil, nil
 	}
+	if _, exists := s.cursors[key]; !exists && is("SELECT") {
+		return nil, nil
+	}
 	row, locked := c.lock(key)
 	switch {
 	case !locked:
@@ -99,7 +146,9 @@ func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (res
 	case is("INSERT"):
 		c.cursors[key] = cursor{integer(p[2]), row.next, row.fingerprint}
 		return result{}.with(row.next, row.fingerprint, s.starts), nil
-	case row.ticket != integer(p[2]) || row.next != integer(p[3]):
+	case is("SELECT next"), is("SELECT CASE") && row.next <= integer(p[2]):
+		return result{}.with(row.next, row.fingerprint), nil
+	case is("SELECT CASE"), row.ticket != integer(p[2]) || row.next != integer(p[3]):
 		return fail("22P02", `invalid input syntax for type integer: "sluice: the cursor has changed"`)
 	}
 	c.cursors[key] = cursor{row.ticket, integer(p[4]), integer(p[5])}
@@ -131,12 +180,20 @@ func (s *Server) list(edge string, known int64) (rows result) {
 // decodeRows reads the arrays of the table's columns.
 func decodeRows(arrays []string) (rows []Row) {
 	const topic, body, rawBody = 2, 5, 6
-	bodies, rawBodies := decodeArray(arrays[body]), decodeArray(arrays[rawBody])
-	for i, name := range decodeArray(arrays[topic]) {
-		row := Row{Topic: string(name), Body: rawBodies[i], Stored: time.Now()}
-		if bodies[i] != nil {
-			row.Body = bodies[i]
+	var columns [8][][]byte
+	for i := range columns {
+		columns[i] = decodeArray(arrays[i])
+	}
+	for i, name := range columns[topic] {
+		row := Row{Topic: string(name), Body: columns[rawBody][i], Stored: time.Now()}
+		if columns[body][i] != nil {
+			row.Body = columns[body][i]
 		}
+		digest := sha256.New()
+		for _, column := range columns {
+			_, _ = fmt.Fprintf(digest, "%d %s", len(column[i]), column[i])
+		}
+		row.columns = string(digest.Sum(nil))
 		rows = append(rows, row)
 	}
 	return rows

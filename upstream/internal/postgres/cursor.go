@@ -21,16 +21,20 @@ type cursorTable struct {
 	ownTable
 	addIdentity, identify      string
 	open, advance, evict, list string // $1 is the edge, and $2 the source
+	read, guard                string // likewise, for the cursor of a peer
 }
 
 const fencedText = "sluice: the cursor has changed"
 
 func newCursorTable(schema string) *cursorTable {
-	name := pgtarget.Table{Schema: schema, Name: pgtarget.CursorTable}.SQL()
+	table := pgtarget.Table{Schema: schema, Name: pgtarget.CursorTable}
+	name := table.SQL()
+	create := `CREATE TABLE IF NOT EXISTS ` + name + ` (edge text, source text, ticket bigint NOT NULL, next bigint NOT NULL, ` +
+		`fingerprint bigint NOT NULL, updated timestamptz NOT NULL, PRIMARY KEY (edge, source))`
+	read := `SELECT next, fingerprint FROM ` + name + ` WHERE edge=$1 AND source=$2 FOR UPDATE`
 	insert := `INSERT INTO ` + name + ` (edge,source,ticket,next,fingerprint,updated) VALUES ($1,$2,$3,0,0,now()) ON CONFLICT (edge,source) DO `
 	return &cursorTable{
-		ownTable: ownTable{create: `CREATE TABLE IF NOT EXISTS ` + name + ` (edge text, source text, ticket bigint NOT NULL, next bigint NOT NULL, ` +
-			`fingerprint bigint NOT NULL, updated timestamptz NOT NULL, PRIMARY KEY (edge, source))`},
+		ownTable:    ownTable{name: table, create: []command{{sql: create}}},
 		addIdentity: insert + `NOTHING`,
 		identify:    `SELECT max(ticket) FROM ` + name + ` WHERE edge=''`,
 		// The last value is forward.Cursor.Boot, which also changes if the table is restored into a running server.
@@ -38,9 +42,12 @@ func newCursorTable(schema string) *cursorTable {
 		// Plain SQL can only abort a transaction with an error, here that of a cast.
 		advance: `WITH moved AS (UPDATE ` + name + ` SET next=$5,fingerprint=$6,updated=now() WHERE edge=$1 AND source=$2 AND ticket=$3 AND next=$4 RETURNING 1) ` +
 			`SELECT CASE count(*) WHEN 1 THEN '1' ELSE '` + fencedText + `' END::int FROM moved`,
-		// A server notices only after hours that the link has failed in the middle of a request. No timeout covers that.
+		read:  read,
+		guard: `SELECT CASE WHEN next>$3 THEN '` + fencedText + `' END::int FROM (` + read + `) peer`,
+		// A server notices only after hours that the link has failed in the middle of a request. No timeout covers that,
+		// and a login finds only the sessions of its own upstream that have a mark.
 		evict: `SELECT pg_terminate_backend(a.pid) FROM ` + name + ` c JOIN pg_stat_activity a ON a.backend_xid=c.xmax ` +
-			`WHERE c.edge=$1 AND c.source=$2 AND a.wait_event='ClientRead' AND a.usename=session_user AND a.application_name='sluice'`,
+			`WHERE c.edge=$1 AND c.source=$2 AND a.wait_event='ClientRead' AND a.usename=session_user AND a.application_name IN ('sluice',current_setting('application_name'))`,
 		// $2 is the sum of the positions that the sender knows, so that an unchanged table costs no rows.
 		list: `SELECT source, next FROM ` + name + ` WHERE edge=$1 AND $2<>(SELECT sum(next) FROM ` + name + ` WHERE edge=$1) ` +
 			`UNION ALL SELECT '', coalesce(sum(next),0) FROM ` + name + ` WHERE edge=$1`,
@@ -64,21 +71,12 @@ func (d *Driver) open(ctx context.Context, source string) (forward.Cursor, error
 	// A counter would repeat after a restore.
 	c, edge := forward.Cursor{Cursor: d.cursorName(source), Ticket: 1 + rand.Int64N(math.MaxInt64)}, d.Ledger().Edge()
 	var identity, row [][]string
-	claim := func() error {
-		identity, row = nil, nil
-		_, err := d.transact(ctx,
+	err := d.withTable(ctx, &d.cursors.ownTable, func() error {
+		return d.lockCursor(ctx, source,
 			command{sql: d.cursors.addIdentity, parameters: text("", "", decimal(c.Ticket))},
 			command{sql: d.cursors.identify, rows: &identity},
 			command{sql: d.cursors.open, parameters: text(edge, source, decimal(c.Ticket)), rows: &row})
-		return err
-	}
-	err := d.withTable(ctx, &d.cursors.ownTable, claim)
-	if hasCode(err, lockNotAvailable) {
-		var evicted [][]string
-		if _, failed := d.transact(ctx, command{sql: d.cursors.evict, parameters: text(edge, source), rows: &evicted}); failed == nil && len(evicted) > 0 {
-			err = claim()
-		}
-	}
+	})
 	if _, responded := errors.AsType[*serverError](err); responded {
 		return c, fmt.Errorf("cannot open a cursor in the table %s: %w", pgtarget.CursorTable, err)
 	} else if err != nil {
@@ -92,6 +90,36 @@ func (d *Driver) open(ctx context.Context, source string) (forward.Cursor, error
 		d.suspectLoss() // of other sources too
 	}
 	return c, d.Ledger().AfterClaim()
+}
+
+// lockCursor runs a transaction that needs the lock of a source's cursor. It ends an abandoned session that holds that.
+func (d *Driver) lockCursor(ctx context.Context, source string, commands ...command) error {
+	_, err := d.transact(ctx, commands...)
+	if hasCode(err, lockNotAvailable) {
+		var evicted [][]string
+		_, failed := d.transact(ctx, command{sql: d.cursors.evict, parameters: text(d.Ledger().Edge(), source), rows: &evicted})
+		if failed == nil && len(evicted) > 0 {
+			_, err = d.transact(ctx, commands...)
+		}
+	}
+	return err
+}
+
+// advance returns the command that moves a source's cursor from the ticket and position in from to the position in to.
+func (d *Driver) advance(source string, from, to *forward.Cursor) command {
+	parameters := text(d.Ledger().Edge(), source, decimal(from.Ticket), decimal(from.Next), decimal(to.Next), decimal(to.Fingerprint))
+	return command{sql: d.cursors.advance, parameters: parameters}
+}
+
+// cursorFailed returns the error of a command that advances or guards a cursor.
+func cursorFailed(err error) error {
+	switch response, responded := errors.AsType[*serverError](err); {
+	case !responded:
+		return err
+	case isFenced(response):
+		return fmt.Errorf("%w: the cursor in the table %s has changed", forward.ErrFenced, pgtarget.CursorTable)
+	}
+	return fmt.Errorf("cannot advance a cursor in the table %s: %w", pgtarget.CursorTable, err)
 }
 
 // isFenced reports whether an error of cursorTable.advance means that the cursor must be opened again.

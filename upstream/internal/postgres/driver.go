@@ -6,9 +6,13 @@
 // still in the network, so the position that it returns is final. A restored database has an older position, which
 // the next request or an inspection finds (audit.go).
 //
-// No state outlasts a transaction, not even a prepared statement, so a pooler may give each to another session.
+// Upstreams with one database and an equal table or statement share their cursors (peers.go). A restored spool has other
+// offsets than its cursors, so its rows are compared with the table's instead (copies.go).
 //
-// Lock order: a source's State, positions.reading, a place in the pool. All other locks are leaves.
+// No transaction relies on the state of its session, not even on a prepared statement, so a pooler may give each to another.
+// A login ends the sessions that the driver has abandoned (sessions.go).
+//
+// Lock order: a source's State, positions.reading, a place in the pool, pool.loggingIn. All other locks are leaves.
 package postgres
 
 import (
@@ -19,6 +23,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -30,8 +35,8 @@ import (
 
 // Options configure a Driver. It needs URL, a user, and either Table or Statement.
 type Options struct {
-	URL     string // postgres://user@host:port/database?sslmode=verify-full
-	TLS     *tls.Config
+	URL     string          // in libpq's format: postgres://user@host:port,standby:port/database?sslmode=verify-full
+	TLS     *tls.Config     // must have the certificates whose files the URL names
 	Network sockets.Network // nil: the operating system's
 
 	User, Password string // if the URL has none
@@ -51,10 +56,16 @@ const siteName = "postgres"
 type Driver struct {
 	*forward.Core
 	pool        *pool
+	log         *slog.Logger
 	destination string
+	target      string // the end of destination, which has no address
 	site        forward.Site
 	cursors     *cursorTable
 	positions   positions
+	strangers   strangers
+	copies      copies
+	division    division
+	checked     atomic.Bool // the rights and the statement are known to work
 
 	statement string    // stores a batch
 	rows      *ownTable // nil with Options.Statement
@@ -71,7 +82,7 @@ func New(o Options) (*Driver, error) {
 		return nil, errors.New("want the name of a user, in the URL or beside it")
 	}
 	url.Database = cmp.Or(url.Database, url.User)
-	d := &Driver{statement: o.Statement}
+	d := &Driver{statement: o.Statement, log: o.Logger}
 	var table pgtarget.Table
 	switch {
 	case (o.Table == "") == (o.Statement == ""):
@@ -84,18 +95,22 @@ func New(o Options) (*Driver, error) {
 		if table, err = pgtarget.ParseTable(o.Table); err != nil {
 			return nil, fmt.Errorf("table: %w", err)
 		}
-		d.statement, d.rows = fmt.Sprintf(insertRows, table.SQL()), &ownTable{create: fmt.Sprintf(createRows, table.SQL())}
+		d.statement, d.rows = fmt.Sprintf(insertRows, table.SQL()), newRowTable(table)
+		d.copies.count = fmt.Sprintf(countCopies, table.SQL())
 	}
-	if d.pool, err = newPool(url, &o); err != nil {
+	if d.pool, err = newPool(url, &o, func() string { return d.Ledger().Name() }); err != nil {
 		return nil, err
 	}
 	d.cursors = newCursorTable(table.Schema)
 	database := url.Address() + "/" + url.Database
 	d.site = forward.Site{Broker: siteName, Cluster: int64(xxhash.Sum64String(database + "/" + table.Schema))}
-	d.destination = fmt.Sprintf("postgres %s table=%s", database, o.Table)
-	if o.Table == "" {
-		d.destination = fmt.Sprintf("postgres %s statement=%016x", database, xxhash.Sum64String(o.Statement))
+	if d.target = " table=" + o.Table; o.Table == "" {
+		d.target = fmt.Sprintf(" statement=%016x", xxhash.Sum64String(o.Statement))
 	}
+	if url.Options != "" { // they may have a search path
+		d.target += fmt.Sprintf(" options=%016x", xxhash.Sum64String(url.Options))
+	}
+	d.destination = siteName + " " + database + d.target
 	d.Core = forward.New(d, o.Logger)
 	d.UseSettings(d.destination, url.User)
 	return d, nil
@@ -119,11 +134,13 @@ func (d *Driver) Reset(forward.Remedy) { d.pool.closeAll() }
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.pool.link, UseSecret: d.pool.usePassword,
-		Confirm: d.Audit,
-		Verify:  func(ctx context.Context, _ string) error { return d.refresh(ctx) },
+		Sharing: &forward.Sharing{SameTarget: d.sameTarget, User: d.pool.url.User, Store: d.store},
+		Confirm: d.Audit, Problems: d.problems,
+		Verify: func(ctx context.Context, _ string) error { return d.verify(ctx) },
 		Probe: func(ctx context.Context) error {
 			d.positions.current.Store(false)
-			return d.refresh(ctx)
+			d.checked.Store(false)
+			return d.verify(ctx)
 		},
 	}
 }

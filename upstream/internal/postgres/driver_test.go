@@ -98,8 +98,8 @@ func TestRequestThatIsCutOffBlocksNoCursor(t *testing.T) {
 		network.armed.Store(true)
 		began := time.Now()
 		forwardtest.SendAll(t, d, readings(10, 20))
-		if waited := time.Since(began); waited != d.pool.timeout/2 {
-			t.Errorf("waited for %v, want one lock timeout", waited)
+		if waited := time.Since(began); waited >= time.Second || s.Connections() != 1 {
+			t.Errorf("waited for %v, and the server has %d sessions", waited, s.Connections())
 		}
 		requireRows(t, s, readings(0, 20))
 	})
@@ -220,7 +220,7 @@ func TestEnvironmentChangesNoSetting(t *testing.T) {
 	o := Options{URL: "postgres://u@db", Table: "readings"}
 	d, err := New(o)
 	fixture.Must(t, err)
-	if c := d.pool.config; c.Host != "db" || c.Port != 5432 || c.Database != "u" || c.User != "u" || *d.pool.password.Load() != "" ||
+	if c := d.pool.configFor(d.pool.url.Hosts[0], nil); c.Host != "db" || c.Port != 5432 || c.Database != "u" || c.User != "u" || *d.pool.password.Load() != "" ||
 		c.TLSConfig != nil || len(c.Fallbacks) > 0 || len(c.RuntimeParams) != 2 || c.RuntimeParams["application_name"] != "sluice" {
 		t.Errorf("%+v", c)
 	}

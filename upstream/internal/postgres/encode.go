@@ -13,13 +13,9 @@ type encoder interface {
 	commands(sql string) []command
 }
 
-// The statements for Options.Table, whose name is their operand.
-const (
-	createRows = `CREATE TABLE IF NOT EXISTS %s (time timestamptz NOT NULL, origin text NOT NULL, topic text NOT NULL, ordering_key text, ` +
-		`id text NOT NULL, body jsonb, raw_body bytea, properties jsonb)`
-	insertRows = `INSERT INTO %s (time,origin,topic,ordering_key,id,body,raw_body,properties) ` +
-		`SELECT unnest($1),unnest($2),unnest($3),unnest($4),unnest($5),unnest($6)::jsonb,unnest($7),unnest($8)::jsonb`
-)
+// insertRows stores messages in Options.Table, whose name is its operand.
+const insertRows = `INSERT INTO %s (time,origin,topic,ordering_key,id,body,raw_body,properties) ` +
+	`SELECT unnest($1),unnest($2),unnest($3),unnest($4),unnest($5),unnest($6)::jsonb,unnest($7),unnest($8)::jsonb`
 
 var columnNames = []string{"time", "origin", "topic", "ordering_key", "id", "body", "raw_body", "properties"}
 
@@ -40,11 +36,12 @@ const (
 	epochMillis  = 946684800000 // timestamptz counts microseconds from the year 2000
 	headerBytes  = 20           // of an array with one dimension
 	// partBytes ends the rows of one INSERT. For larger arrays the server gets new memory from the kernel each time.
-	partBytes = 32 << 10
+	partBytes = 128 << 10
 )
 
 // columnArrays has the parameters of insertRows: an array for each column, in binary format.
 type columnArrays struct {
+	whole bool // all rows go into one part
 	parts [][][]byte
 	bytes int
 
@@ -65,7 +62,7 @@ func (c *columnArrays) add(r *row) {
 		c.bytes += 4 + len(value)
 	}
 	c.rows++
-	if c.bytes-c.beganAt >= partBytes {
+	if c.bytes-c.beganAt >= partBytes && !c.whole {
 		c.endPart()
 	}
 }

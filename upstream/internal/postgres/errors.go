@@ -16,13 +16,17 @@ import (
 // Error codes (SQLSTATE), and the classes that are their first two characters.
 const (
 	connectionException = "08"
+	notSupported        = "0A"
+	syntaxOrAccess      = "42"
 	transactionRollback = "40" // a deadlock or a serialization failure
 	sequenceExhausted   = "2200H"
+	invalidSchema       = "3F000"
 	invalidText         = "22P02"
 	notNullViolation    = "23502"
 	checkViolation      = "23514"
 	undefinedTable      = "42P01"
 	lockNotAvailable    = "55P03"
+	queryCanceled       = "57014"
 )
 
 // dataClasses have the errors that the content of a row can cause: cardinality, data, constraints, a view's check

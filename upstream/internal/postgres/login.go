@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -22,63 +23,109 @@ const neutralSettings = "host=unused port=5432 user=unused password=unused conne
 	"sslmode=disable sslrootcert='' sslcert='' sslkey='' sslcertmode=allow sslnegotiation=postgres " +
 	"min_protocol_version=3.0 max_protocol_version=3.0 channel_binding=prefer require_auth=''"
 
-// loginConfig returns pgconn's settings, without the password and the network.
-func loginConfig(url pgtarget.URL, encryption *tls.Config) (*pgconn.Config, error) {
-	if encryption != nil && url.Encryption == pgtarget.Disabled {
+// A server is what a login has found out.
+type server struct {
+	host     int // index in the URL
+	encoding string
+}
+
+// loginConfig returns pgconn's settings, without the host, the password and the network.
+func loginConfig(url *pgtarget.URL, encryption *tls.Config) (*pgconn.Config, error) {
+	switch {
+	case encryption != nil && url.Encryption == pgtarget.Disabled:
 		return nil, errors.New("the URL has sslmode=disable, but TLS is configured")
+	case encryption == nil && url.CA+url.Cert+url.Key != "":
+		return nil, errors.New("the URL names files of certificates, but no TLS configuration has them")
 	}
 	config, err := pgconn.ParseConfig(neutralSettings)
 	if err != nil {
 		return nil, fmt.Errorf("unset the variable PGSERVICE, which Sluice does not use: %w", errors.Unwrap(err))
 	}
-	config.Host, config.Port, config.Database, config.User = url.Host, url.Port, url.Database, url.User
-	config.RuntimeParams = map[string]string{"application_name": "sluice", "client_encoding": "UTF8"}
+	config.Database, config.User, config.ChannelBinding = url.Database, url.User, cmp.Or(url.ChannelBinding, config.ChannelBinding)
+	config.RuntimeParams = map[string]string{"application_name": cmp.Or(url.Application, "sluice"), "client_encoding": "UTF8"}
+	if url.Options != "" {
+		config.RuntimeParams["options"] = url.Options
+	}
 	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil } // the link resolves it
 	// An error can quote a whole body.
 	config.MaxProtocolMessageBodyLen = 4 * forward.MaxPlainBody
 	config.TLSConfig = link.ClientTLS(encryption, link.Server{TLS: url.Encryption == pgtarget.Required})
-	if config.TLSConfig != nil && config.TLSConfig.ServerName == "" {
-		config.TLSConfig = config.TLSConfig.Clone()
-		config.TLSConfig.ServerName = url.Host
-	} else if config.TLSConfig == nil && url.Encryption == pgtarget.Unstated {
-		config.RequireAuth = "!password" // that method sends it as it is
-	}
 	return config, nil
 }
 
-// logIn gives a place in the pool a new connection.
-func (p *pool) logIn(ctx context.Context, c *conn) error {
-	ctx, cancel := context.WithTimeout(ctx, p.timeout)
-	defer cancel()
-	address := p.url.Address()
-	socket, err := p.link.Connect(ctx, address, nil, c.meter)
-	if err != nil {
-		return fmt.Errorf("cannot connect to PostgreSQL at %s: %w", address, err)
-	}
-	if err := p.adopt(c, socket); err != nil {
-		return err
-	}
+// configFor returns pgconn's settings for a login on an open socket.
+func (p *pool) configFor(host pgtarget.Host, socket net.Conn) *pgconn.Config {
 	config, unused := p.config.Copy(), make(chan net.Conn, 1)
+	config.Host, config.Port, config.Password = host.Name, host.Port, *p.password.Load()
+	switch {
+	case host.IsSocket(): // the server has no TLS there
+		config.TLSConfig = nil
+	case config.TLSConfig != nil:
+		config.TLSConfig.ServerName = cmp.Or(config.TLSConfig.ServerName, host.Name)
+	case p.url.Encryption == pgtarget.Unstated:
+		config.RequireAuth = "!password" // that method sends it as it is
+	}
 	unused <- socket
-	config.Password = *p.password.Load()
 	config.DialFunc = func(context.Context, string, string) (net.Conn, error) {
 		select {
 		case socket := <-unused:
 			return socket, nil
-		default: // pgconn wants to cancel a request, from a goroutine that would outlast the driver
+		default: // pgconn wants to cancel a request, from a goroutine that would outlast the driver; the next login ends it
 			return nil, net.ErrClosed
 		}
 	}
-	if c.session, err = pgconn.ConnectConfig(ctx, config); err == nil {
-		p.link.Accepted(address)
-		return nil
+	return config
+}
+
+// logIn gives a place in the pool a new connection. It begins with the host of the last login, so that an old primary that
+// returns as a writable server does not take some of the connections. It needs loggingIn.
+func (p *pool) logIn(ctx context.Context, c *conn) (err error) {
+	last := cmp.Or(p.server.Load(), new(server)).host
+	for i := range p.url.Hosts {
+		host := (last + i) % len(p.url.Hosts)
+		failure := p.logInAt(ctx, c, p.url.Hosts[host])
+		if failure == nil {
+			if host != last {
+				p.closeOthers(c)
+			}
+			p.server.Store(&server{host, c.session.ParameterStatus("server_encoding")})
+			p.link.Accepted(c.address)
+			return nil
+		}
+		p.disconnect(c)
+		if err != nil {
+			failure = fmt.Errorf("%w; %w", err, failure)
+		}
+		if err = failure; ctx.Err() != nil {
+			break
+		}
 	}
-	p.disconnect(c)
-	return p.loginFailed(err)
+	return err
+}
+
+func (p *pool) logInAt(ctx context.Context, c *conn, host pgtarget.Host) error {
+	limited, cancel := context.WithTimeout(ctx, cmp.Or(p.url.ConnectTimeout, p.timeout))
+	defer cancel()
+	c.address = host.Address()
+	socket, err := p.link.Connect(limited, c.address, nil, c.meter)
+	if err != nil {
+		return fmt.Errorf("cannot connect to PostgreSQL at %s: %w", c.address, err)
+	}
+	if err := p.adopt(c, socket); err != nil {
+		return err
+	}
+	if c.session, err = pgconn.ConnectConfig(limited, p.configFor(host, socket)); err != nil {
+		p.disconnect(c)
+		return p.loginFailed(c.address, err)
+	}
+	if err := p.claimPlace(ctx, c); err != nil {
+		return fmt.Errorf("cannot use PostgreSQL at %s: %w", c.address, err)
+	}
+	return nil
 }
 
 // loginFailed returns the error of a login, and has the link slow down the attempts that the server rejects.
-func (p *pool) loginFailed(err error) error {
+func (p *pool) loginFailed(address string, err error) error {
 	const invalidAuthorization = "28"
 	rejected := link.IsCertificateError(err)
 	if response, ok := errors.AsType[*pgconn.PgError](err); ok {
@@ -90,9 +137,9 @@ func (p *pool) loginFailed(err error) error {
 	} else if failed, ok := errors.AsType[*pgconn.ConnectError](err); ok {
 		err = failed.Unwrap()
 	}
-	err = fmt.Errorf("cannot log in to PostgreSQL at %s as %s: %w", p.url.Address(), redact.Quote(p.url.User), err)
+	err = fmt.Errorf("cannot log in to PostgreSQL at %s as %s: %w", address, redact.Quote(p.url.User), err)
 	if rejected {
-		p.link.Rejected(p.url.Address(), err)
+		p.link.Rejected(address, err)
 	}
 	return err
 }

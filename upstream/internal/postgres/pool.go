@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -13,9 +14,11 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/pgtarget"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 )
 
-// maxConnections bounds the transactions in progress. Each connection is a process at the server.
+// maxConnections bounds the transactions in progress. Each connection is a process at the server, which has one more
+// while a login ends an abandoned one.
 const maxConnections = 4
 
 var errStopped = errors.New("the sender has stopped")
@@ -25,10 +28,15 @@ type pool struct {
 	url      pgtarget.URL
 	config   *pgconn.Config
 	link     *link.Link
+	log      *slog.Logger
 	timeout  time.Duration
 	password atomic.Pointer[string]
 	places   chan struct{}
 	conns    [maxConnections]conn
+	marks    sessionMarks
+	server   atomic.Pointer[server] // of the last login; nil before the first
+
+	loggingIn longlock.Attempt
 
 	mu      sync.Mutex
 	stopped bool
@@ -36,25 +44,35 @@ type pool struct {
 
 // A conn is a place in the pool.
 type conn struct {
-	meter   *link.Meter
-	session *pgconn.PgConn // only for the borrower; valid while the meter is connected
+	place int32
+	meter *link.Meter
+
+	// Only for the borrower; valid while the meter is connected.
+	session *pgconn.PgConn
+	address string
+	begin   []command // follow the start of each transaction
 
 	// Guarded by pool.mu.
 	socket net.Conn
 	lent   bool
 }
 
-func newPool(url pgtarget.URL, o *Options) (*pool, error) {
-	config, err := loginConfig(url, o.TLS)
+// newPool returns a pool for the upstream that owner names.
+func newPool(url pgtarget.URL, o *Options, owner func() string) (*pool, error) {
+	config, err := loginConfig(&url, o.TLS)
 	if err != nil {
 		return nil, err
 	}
-	p := &pool{
-		url: url, config: config, link: link.Wrap(o.Network, []string{url.Host}), timeout: o.Timeout,
-		places: make(chan struct{}, maxConnections),
+	var names []string
+	for _, host := range url.Hosts {
+		names = append(names, host.Name)
 	}
-	for i := range p.conns {
-		p.conns[i].meter = link.NewMeter(o.Timeout)
+	p := &pool{
+		url: url, config: config, link: link.Wrap(o.Network, names), log: o.Logger, timeout: o.Timeout,
+		places: make(chan struct{}, maxConnections), marks: newSessionMarks(owner),
+	}
+	for i := range int32(maxConnections) {
+		p.conns[i].place, p.conns[i].meter = i, link.NewMeter(o.Timeout)
 	}
 	p.usePassword(o.Password)
 	return p, nil
@@ -78,7 +96,7 @@ func (p *pool) borrow(ctx context.Context) (*conn, error) {
 	c.lent = true
 	p.mu.Unlock()
 	if !c.meter.Connected() {
-		if err := p.logIn(ctx, c); err != nil {
+		if err := p.loggingIn.Do(ctx, func() error { return p.logIn(ctx, c) }); err != nil {
 			p.giveBack(c)
 			return nil, err
 		}
@@ -130,9 +148,13 @@ func (p *pool) closeIdle(keep int) {
 }
 
 // closeAll closes all connections, which fails their transactions.
-func (p *pool) closeAll() {
+func (p *pool) closeAll() { p.closeOthers(nil) }
+
+func (p *pool) closeOthers(kept *conn) {
 	for i := range p.conns {
-		p.disconnect(&p.conns[i])
+		if c := &p.conns[i]; c != kept {
+			p.disconnect(c)
+		}
 	}
 }
 

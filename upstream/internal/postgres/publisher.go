@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
-	"github.com/sluicemq/sluice/internal/delivery/pgtarget"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -26,7 +25,8 @@ type publisher struct {
 	d        *Driver
 	ctx      context.Context
 	transfer *forward.Transfer
-	ahead    encoded // the next request, unless the last one has failed
+	peers    []forward.Peer // of the next request
+	ahead    encoded        // the next request, unless the last one has failed
 }
 
 // Open implements forward.Driver.
@@ -34,13 +34,17 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 	return &publisher{d: d, ctx: ctx, transfer: t}
 }
 
-func (p *publisher) Connect([]message.Message) (forward.Caps, error) {
+func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	t := p.transfer
 	if t.Source.Topic == forward.GapTopic && t.Source.Spooled() && !p.d.ownsTable() { // a statement would take them for data
 		return forward.Caps{}, cmp.Or(p.d.refresh(p.ctx), forward.ErrUnwanted) // during an outage, gaps stay open
 	}
+	t.State.FindsCopies, p.peers = true, t.Peers()
 	if t.State.Ticket == 0 {
-		cursor, err := p.d.open(p.ctx, p.d.Ledger().SourceName(&t.State.Note))
+		cursor, err := p.d.open(p.ctx, t.SourceName())
+		if err == nil && len(p.peers) > 0 {
+			cursor, err = p.followPeers(cursor, ms[0].QueueOffset)
+		}
 		if err != nil {
 			return forward.Caps{}, err
 		}
@@ -54,10 +58,12 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward
 	if p.ahead = (encoded{}); len(e.messages) == 0 || &e.messages[0] != &ms[0] || len(e.messages) > len(ms) {
 		e = p.encode(ms)
 	}
-	if n := len(e.messages); n > 0 {
-		return &request{publisher: p, encoded: e, slots: slots[:n], rest: ms[n:]}, nil
+	n := len(e.messages)
+	if n == 0 {
+		return nil, e.rejection
 	}
-	return nil, e.rejection
+	r := &request{publisher: p, encoded: e, slots: slots[:n], rest: ms[n:]}
+	return r, r.leaveOutCopies()
 }
 
 // encoded is the rows of one request.
@@ -93,9 +99,10 @@ func (p *publisher) Close() { p.ahead = encoded{} }
 type request struct {
 	*publisher
 	encoded
-	slots []forward.Slot
-	rest  []message.Message // of the batch
-	err   error
+	slots  []forward.Slot
+	rest   []message.Message // of the batch
+	copies []int             // indexes of the messages that are left out, because the table has them
+	err    error
 }
 
 func (r *request) Send() (n int, err error) {
@@ -129,19 +136,21 @@ func (r *request) dryRun() error {
 // commit runs the transaction, and gives the slots its outcome.
 func (r *request) commit() error {
 	d, st := r.d, r.transfer.State
-	source, last := d.Ledger().SourceName(&st.Note), &r.messages[len(r.messages)-1]
-	next := last.QueueOffset + 1
-	advance := command{
-		sql:        d.cursors.advance,
-		parameters: text(d.Ledger().Edge(), source, decimal(st.Ticket), decimal(st.Next), decimal(next), decimal(cargo.Fingerprint(last))),
-	}
-	sent, err := d.transact(r.ctx, append([]command{advance}, r.store...)...)
+	source, last := r.transfer.SourceName(), &r.messages[len(r.messages)-1]
+	to := forward.Cursor{Next: last.QueueOffset + 1, Fingerprint: cargo.Fingerprint(last)}
+	cursors, own := r.withGuards(d.advance(source, &forward.Cursor{Ticket: st.Ticket, Next: st.Next}, &to))
+	sent, err := d.transact(r.ctx, append(cursors, r.store...)...)
 	response, aborted := errors.AsType[*serverError](err)
 	switch {
 	case err == nil:
 		forward.Mark(r.slots, forward.Stored)
-		st.Next = next
-		d.positions.record(source, next)
+		for _, i := range r.copies {
+			r.slots[i].Status = forward.Duplicate
+		}
+		st.Next = to.Next
+		d.positions.record(source, to.Next)
+		d.division.stored(source, to.Next)
+		d.checked.Store(true)
 		return nil
 	case !aborted:
 		if sent {
@@ -151,12 +160,13 @@ func (r *request) commit() error {
 	}
 	forward.Mark(r.slots, forward.Refused)
 	switch {
-	case response.command > 0:
+	case response.command >= len(cursors):
+		d.division.refused(source, len(r.messages), to.Next, response)
 		return d.refusal(response)
-	case isFenced(response):
-		return fmt.Errorf("%w: the cursor in the table %s has changed", forward.ErrFenced, pgtarget.CursorTable)
+	case response.command != own && isFenced(response):
+		return fmt.Errorf("%w: another upstream has stored the messages in this table", forward.ErrRestart)
 	}
-	return fmt.Errorf("cannot advance a cursor in the table %s: %w", pgtarget.CursorTable, err)
+	return cursorFailed(err)
 }
 
 func (r *request) Wait() {}

@@ -33,7 +33,7 @@ func createTable(name string) string { return fmt.Sprintf(createRows, name) + ";
 func inBothModes(t *testing.T, s *pg.Server, test func(*testing.T, *Driver)) {
 	for name, o := range map[string]Options{
 		"table":     {Table: "readings"},
-		"statement": {Statement: `INSERT INTO readings SELECT * FROM jsonb_populate_recordset(NULL::readings, $1)`},
+		"statement": {Statement: `INSERT INTO readings SELECT time, origin, topic, ordering_key, id, body, raw_body, properties FROM jsonb_populate_recordset(NULL::readings, $1)`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s.SQL("DROP TABLE IF EXISTS readings, sluice_cursors;" + createTable("readings"))
@@ -177,7 +177,7 @@ func TestFaultOfTheDatabaseIsAnOutage(t *testing.T) {
 		},
 	} {
 		t.Run(cause, func(t *testing.T) {
-			s.SQL(`DROP TABLE IF EXISTS readings, sluice_cursors;` + createTable("readings") + newCursorTable("").create + `;` + grant +
+			s.SQL(`DROP TABLE IF EXISTS readings, sluice_cursors;` + createTable("readings") + newCursorTable("").create[0].sql + `;` + grant +
 				`GRANT SELECT, INSERT, UPDATE ON sluice_cursors TO shop;` + c.fault)
 			d := start(t, new(forwardtest.NoteStore), Options{URL: "postgres://shop:secret@" + s.Address + "/postgres", Table: "readings"})
 			for range 3 {

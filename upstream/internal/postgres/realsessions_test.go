@@ -43,6 +43,7 @@ func TestOldMasterAddsNoRow(t *testing.T) {
 	t.Parallel()
 	s := pg.Start(t)
 	old, successor, ms := startOn(t, s, "readings", ""), startOn(t, s, "readings", ""), readings(0, 30)
+	fixture.Must(t, successor.Features().Probe(t.Context())) // a first login would end the other's session
 	forwardtest.SendAll(t, old, ms[:10])
 	forwardtest.SendAll(t, successor, ms[:10]) // only takes the cursor
 	if r := old.Start(t.Context(), forwardtest.Orders(0, ms[10:20])).Wait(); !errors.Is(r.Err, forward.ErrFenced) {
@@ -101,7 +102,7 @@ func TestAcknowledgedRowsSurviveACrash(t *testing.T) {
 func TestLogins(t *testing.T) {
 	t.Parallel()
 	s := pg.Start(t)
-	s.SQL(`CREATE USER shop PASSWORD 'right-secret'; CREATE USER plain PASSWORD 'right-secret'`)
+	s.SQL(`CREATE USER shop PASSWORD 'right-secret'; CREATE USER plain PASSWORD 'right-secret'; GRANT CREATE ON SCHEMA public TO shop, plain`)
 	s.SQL(`DO $$ BEGIN EXECUTE format('COPY (VALUES (%L), (%L), (%L)) TO %L', 'host all postgres all trust', 'host all plain all password',
 		'hostssl all all all scram-sha-256', current_setting('hba_file')); END $$`)
 	s.Stop()
@@ -119,6 +120,7 @@ func TestLogins(t *testing.T) {
 	}{
 		{"shop:right-secret", s.Address, "", trusting, ""},
 		{"shop:right-secret", pooler, "", trusting, ""},
+		{"shop:right-secret", s.Address, "?channel_binding=require", trusting, ""},
 		{"shop:wrong-secret", s.Address, "", trusting, "password authentication failed"},
 		{"shop:wrong-secret", pooler, "", trusting, "authentication failed"},
 		{"shop:right-secret", s.Address, "", nil, "no encryption"},

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -63,7 +64,7 @@ func (r *row) splitProperties(properties []byte, keyProperty string) {
 			r.id = validText(value)
 		case message.PropertyShardingKey:
 			shardingKey = value
-		case forward.PropertyEdge, origin.Property:
+		case forward.PropertyEdge, origin.Property, identity.PropertyVia:
 		default:
 			object = appendString(append(appendString(append(object, ','), validText(name)), ':'), validText(value))
 		}

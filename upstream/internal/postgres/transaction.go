@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -43,28 +44,48 @@ func (d *Driver) transact(ctx context.Context, commands ...command) (sent bool, 
 
 // transactUntil is transact with the statement that ends the transaction.
 func (d *Driver) transactUntil(ctx context.Context, end string, commands []command) (sent bool, err error) {
+	return d.exchange(ctx, func(c *conn) (completed int, err error) {
+		var state [][]string
+		// The explicit block keeps a procedure from committing the cursor without its rows.
+		all := []command{{sql: "BEGIN"}, {sql: setUp, parameters: text(decimal(min(d.pool.timeout/2, time.Hour).Milliseconds())), rows: &state}}
+		all = append(all, c.begin...)
+		completed, size, err := c.run(ctx, slices.Concat(all, commands, []command{{sql: end}}))
+		d.CountWire(size)
+		if len(state) == 1 && len(state[0]) == 3 {
+			d.noteStart(state[0][2])
+		}
+		return completed - len(all), err
+	})
+}
+
+// prepare has the server parse a statement with a jsonb parameter, and resolve its names.
+func (d *Driver) prepare(ctx context.Context, sql string) error {
+	_, err := d.exchange(ctx, func(c *conn) (int, error) {
+		c.meter.Begin(len(sql))
+		defer c.meter.End(len(sql))
+		_, err := c.session.Prepare(ctx, "", sql, []uint32{jsonbType})
+		return 0, err
+	})
+	return err
+}
+
+// exchange makes a request on a connection of the pool, and classifies its error. request returns the value for serverError.command.
+func (d *Driver) exchange(ctx context.Context, request func(*conn) (completed int, err error)) (sent bool, err error) {
 	p := d.pool
 	c, err := p.borrow(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer p.giveBack(c)
-	var state [][]string
-	// The explicit block keeps a procedure from committing the cursor without its rows.
-	all := []command{{sql: "BEGIN"}, {sql: setUp, parameters: text(decimal(min(p.timeout/2, time.Hour).Milliseconds())), rows: &state}}
-	before, began := len(all), time.Now()
-	completed, size, err := c.run(ctx, append(append(all, commands...), command{sql: end}))
-	d.CountWire(size)
-	if len(state) == 1 && len(state[0]) == 3 {
-		d.noteStart(state[0][2])
-	}
+	began := time.Now()
+	completed, err := request(c)
 	if err == nil {
 		return true, nil
 	}
 	response, responded := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case responded && !c.session.IsClosed() && classOf(response) != connectionException:
-		failure := &serverError{PgError: response, command: completed - before}
+		failure := &serverError{PgError: response, command: completed}
 		if failure.sparesConnection() && c.rollBack(ctx) {
 			return true, failure
 		}
@@ -72,9 +93,9 @@ func (d *Driver) transactUntil(ctx context.Context, end string, commands []comma
 	case ctx.Err() != nil:
 		err = ctx.Err()
 	case c.meter.StalledSince(began):
-		err = fmt.Errorf("%w from PostgreSQL at %s within %s", forward.ErrUnanswered, p.url.Address(), p.timeout)
+		err = fmt.Errorf("%w from PostgreSQL at %s within %s%s", forward.ErrUnanswered, c.address, p.timeout, p.marks.explainSilence(p.timeout))
 	default:
-		err = &connectionError{p.url.Address(), err}
+		err = &connectionError{c.address, err}
 	}
 	// After a fail-over, the open connections may lead to a server that is now read-only.
 	p.disconnect(c)
@@ -111,6 +132,9 @@ func (c *conn) run(ctx context.Context, commands []command) (completed, size int
 	results := c.session.ExecBatch(ctx, &batch)
 	for completed < len(commands) && results.NextResult() {
 		result, rows := results.ResultReader(), commands[completed].rows
+		if rows != nil {
+			*rows = nil
+		}
 		for rows != nil && result.NextRow() {
 			var row []string
 			for _, value := range result.Values() {
