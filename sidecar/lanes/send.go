@@ -324,7 +324,9 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 		return forward.Result{}
 	}
 	batch := t.route.batch(t.owner.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.policy, b.out)
-	batch.Peers = f.lane.set.peers(t, &batch)
+	if sharing, r, at := t.sender.Sharing, t.route, b.out[0].PhysicalOffset; sharing != nil && batch.Source.For == "" {
+		batch.Peers = func() map[string]bool { return f.lane.set.peers(sharing, r, f.queue.Topic(), at) }
+	}
 	batch.Continues, batch.Probe, batch.Borrowed = t.previous != nil, t.looksAhead, t.borrowed
 	batch.MaySetAside = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
 	if o := &f.lane.set.o; o.Reject != nil {

@@ -30,25 +30,20 @@ func (t *transmission) chooseLedger(r *route) {
 	}
 }
 
-// peers returns the value for forward.Batch.Peers. Their cursors have passed no message that this route would store, unless
-// they have stored it in the same way.
+// peers returns the result of forward.Batch.Peers for the messages from a log offset on. The cursors of a peer pass no message
+// that the route would store, unless the peer has stored it in the same way.
 //
 // An upstream without a route for the topic counts as an earlier name of this one, whatever it has made of the messages.
 // One with a route may be meant to store them differently, as when a second table is filled before the first is replaced.
-func (s *Set) peers(t *transmission, b *forward.Batch) (found map[string]bool) {
-	sharing, own, history, plan := t.sender.Sharing, t.route, s.history.load(), s.plan.Load()
-	if sharing == nil || b.Source.For != "" {
-		return nil
-	}
-	topic := b.Source.Topic
-	found = map[string]bool{}
+func (s *Set) peers(sharing *forward.Sharing, own *route, topic string, logOffset int64) map[string]bool {
+	history, plan, found := s.history.load(), s.plan.Load(), map[string]bool{}
 	for name, known := range history {
 		filtered := !forward.Implicit(topic) && known.hadOtherFilter(topic, own.Filter)
 		if name == own.Upstream || filtered || !sharing.SameTarget(known.Destination) {
 			continue
 		}
 		r := plan.route(name, topic)
-		if r == nil || r.storesLike(own, sharing.User) && b.Messages[0].PhysicalOffset >= known.RetargetedAt {
+		if r == nil || r.storesLike(own, sharing.User) && logOffset >= known.RetargetedAt {
 			found[name] = r != nil
 		}
 	}

@@ -67,6 +67,13 @@ func (c *core) configure(keys string) {
 	c.write(fmt.Sprintf(`roles: [namesrv, broker], namesrv: {listen: %q}, broker: {listen: %q, namesrv: [%[1]q], vip_channel: false, %[3]s}`, c.namesrv, c.broker, keys))
 }
 
+// reload replaces the keys of startCore.
+func (c *core) reload(keys string) {
+	c.t.Helper()
+	c.configure(keys)
+	c.command("reload", "--window", "0")
+}
+
 // forwarding returns the part of the core's status that is about its routes, with all of its problems.
 func (c *core) forwarding() status {
 	c.t.Helper()

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"regexp"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
@@ -39,7 +40,7 @@ func TestPostgres(t *testing.T) {
 			t.Parallel()
 			r, db := postgresRecipe(t, pooled)
 			if pooled {
-				db.SQL(r.find("(?s)```sql\n-- tables.sql\n(.*?)```"))
+				db.SQL(r.sql("tables.sql"))
 			} else {
 				db.SQL(`GRANT CREATE ON SCHEMA public TO plant7`)
 			}
@@ -180,5 +181,18 @@ func TestPasswordInADatabaseURLIsNotShown(t *testing.T) {
 		string(get(t, e.url+"/v1/status")) + e.Output()
 	if strings.Contains(shown, secret) || !strings.Contains(shown, "@"+db.Address) {
 		t.Errorf("want the URL without its password in:\n%s", shown)
+	}
+}
+
+// sql returns the SQL that begins with a comment that has a file's name.
+func (r *recipe) sql(name string) string {
+	r.t.Helper()
+	return r.find("(?s)```sql\n-- " + regexp.QuoteMeta(name) + "\n(.*?)```")
+}
+
+func requireRows(t *testing.T, db *postgres.Server, query string, want ...string) {
+	t.Helper()
+	if got := db.SQL(query); !slices.Equal(got, want) {
+		t.Fatalf("%s:\ngot  %q\nwant %q", query, got, want)
 	}
 }

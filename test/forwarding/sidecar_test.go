@@ -50,6 +50,7 @@ type config struct {
 	canary     cluster
 	canaryHost string
 	spare      cluster // the failover upstream; nil: none
+	twin       string  // name of a second upstream that stores the orders in the cluster; empty: none
 	added      string  // name of a third, unreachable upstream that gets all topics; empty: none
 
 	unordered, relayed bool // see kind
@@ -67,6 +68,10 @@ func (c config) text() ([]byte, error) {
 	if c.spare != nil {
 		upstreams["spare"], upstream["failover_after"] = c.spare.settings(localHost), "3s"
 		lanes[0]["failover"], lanes[1]["failover"] = []string{"spare"}, []string{"spare"}
+	}
+	if c.twin != "" {
+		upstreams[c.twin] = c.cluster.settings(localHost)
+		lanes = append(lanes, object{"topics": []string{orders}, "upstream": c.twin, "filter": lanes[0]["filter"]})
 	}
 	if c.added != "" {
 		upstreams[c.added] = object{"kind": "rocketmq", "namesrv": []string{unreachableHost + ":1"}}

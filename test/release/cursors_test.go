@@ -133,3 +133,36 @@ func newForwardingEdge(t *testing.T, kind, url string) *edge {
   lanes: [{topics: [readings], upstream: hub}]
 `, kind, url))
 }
+
+// The new name and address are no rename, so only the released version's rows show what is stored.
+func TestPostgresCursorsOfAReplacedUpstream(t *testing.T) {
+	t.Parallel()
+	eachUpgrade(t, since(fifthRelease), func(t *testing.T, released *version, how shutdown) {
+		primary, replica := pgtest.Start(t, loopback(t)), pgtest.Start(t, loopback(t))
+		e := newForwardingEdge(t, "postgres", primary.URL())
+		e.editConfig("kind: postgres", "kind: postgres, table: readings")
+		replicated, lacking := numbered("replicated", 10), numbered("lacking", 10)
+		e.start(released)
+		e.post("readings", replicated...)
+		e.awaitBacklog(0)
+		primary.Dump()(replica)
+		e.post("readings", lacking...)
+		e.awaitBacklog(0)
+		how.stop(e.Child)
+
+		e.editConfig(primary.URL(), replica.URL())
+		e.editConfig("{hub:", "{standby:")
+		e.editConfig("upstream: hub", "upstream: standby")
+		want := slices.Concat(replicated, lacking)
+		for n, v := range []*version{current, released, current} {
+			e.start(v)
+			want = append(want, fmt.Sprint("after-", n))
+			e.post("readings", want[len(want)-1])
+			await(t, "the last row", func() bool { return slices.Contains(bodiesOf(replica.Rows()), want[len(want)-1]) })
+			how.stop(e.Child)
+		}
+		if got := bodiesOf(replica.Rows()); !slices.Equal(got, want) {
+			t.Errorf("the table has %.16q, want %.16q", got, want)
+		}
+	})
+}

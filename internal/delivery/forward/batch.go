@@ -112,8 +112,9 @@ type Batch struct {
 	Once bool
 	// Ledger, if not nil, is that of the preferred upstream, whose cursors the receiver has. Source is then as it is there.
 	Ledger *Ledger
-	// Peers names the other upstreams that store these messages in the same way, and says whether each still has a route for them.
-	Peers map[string]bool
+	// Peers, if not nil, names the other upstreams that store these messages in the same way, and says whether each still has
+	// a route for them. A reload can change that while the batch waits.
+	Peers func() map[string]bool
 	// Sending, if not nil, is called by Start before each request, and so after look-ups and logins.
 	Sending func()
 }

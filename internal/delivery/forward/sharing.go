@@ -90,12 +90,12 @@ type PeerCursor struct {
 // store them again.
 func (t *Transfer) Peers() (peers []Peer) {
 	st, first := t.State, t.slots[t.next].Offset
-	if t.Source.Track != 0 || first < st.ReplayedTo {
+	if t.Batch.Peers == nil || t.Source.Track != 0 || first < st.ReplayedTo {
 		return nil
 	}
 	live := t.Source
 	live.Track = 1
-	for upstream, hasRoute := range t.Batch.Peers {
+	for upstream, hasRoute := range t.Batch.Peers() {
 		main := st.ledger.table.peek(upstream, t.Source)
 		overtaken := !hasRoute && st.Site != Site{} && first >= max(main.note.Acked, main.note.Sent)
 		if main.Name != "" && main.Name != t.SourceName() && !overtaken {
@@ -113,6 +113,9 @@ func (t *Table) peek(upstream string, source Source) (c PeerCursor) {
 		if r := s.find(source); r != nil {
 			c.note = r.current.unpack(source.Topic).Note
 			c.Name = sourceName(upstream, &c.note)
+			if r.staged != (packed{}) { // it covers a request in flight
+				c.note.Sent = max(c.note.Sent, r.staged.unpack(source.Topic).Sent)
+			}
 		}
 	}
 	return c

@@ -136,7 +136,7 @@ func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (res
 	case is("SELECT pg_terminate_backend"):
 		return nil, nil
 	}
-	if _, exists := s.cursors[key]; !exists && is("SELECT") {
+	if _, exists := s.cursors[key]; !exists && (is("SELECT") || is("UPDATE")) {
 		return nil, nil
 	}
 	row, locked := c.lock(key)
@@ -146,8 +146,11 @@ func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (res
 	case is("INSERT"):
 		c.cursors[key] = cursor{integer(p[2]), row.next, row.fingerprint}
 		return result{}.with(row.next, row.fingerprint, s.starts), nil
-	case is("SELECT next"), is("SELECT CASE") && row.next <= integer(p[2]):
+	case is("UPDATE"):
+		c.cursors[key] = cursor{row.ticket ^ integer(p[2]), row.next, row.fingerprint}
 		return result{}.with(row.next, row.fingerprint), nil
+	case is("SELECT CASE") && row.next <= integer(p[2]):
+		return result{{nil}}, nil
 	case is("SELECT CASE"), row.ticket != integer(p[2]) || row.next != integer(p[3]):
 		return fail("22P02", `invalid input syntax for type integer: "sluice: the cursor has changed"`)
 	}

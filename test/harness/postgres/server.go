@@ -41,21 +41,37 @@ func Start(t testing.TB, settings ...string) *Server {
 // StartAt is Start at a given address of loopback.
 func StartAt(t testing.TB, address string, settings ...string) *Server {
 	t.Helper()
+	cert, key := fixture.Certificate(t)
+	s := newServer(t, address, cert, key, settings)
+	s.run(s.program("initdb"), "-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", "--wal-segsize=1")
+	s.Start()
+	return s
+}
+
+// newServer returns a server that has no data yet.
+func newServer(t testing.TB, address, cert, key string, settings []string) *Server {
+	t.Helper()
 	dir, err := os.MkdirTemp("", "sluice-postgres-") // another user cannot enter t.TempDir
 	fixture.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	s := &Server{Address: address, CA: filepath.Join(dir, "cert.pem"), t: t, dir: dir, settings: settings}
 	s.own(dir)
-	cert, key := fixture.Certificate(t)
 	for _, path := range []string{cert, key} {
 		content, err := os.ReadFile(path)
 		fixture.Must(t, err)
 		s.write(filepath.Base(path), string(content))
 	}
-	s.write("hba.conf", "host all,replication postgres 127.0.0.0/8 trust\nhost all all 127.0.0.0/8 scram-sha-256\n")
-	s.run(s.program("initdb"), "-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", "--wal-segsize=1")
-	s.Start()
+	s.write("hba.conf", "host all,replication postgres 127.0.0.0/8 trust\nhost all all 127.0.0.0/8 scram-sha-256\nlocal all postgres trust\n")
 	return s
+}
+
+// StartStandby starts a streaming replica, which has the same certificate. It is read-only until pg_promote() is called.
+func (s *Server) StartStandby() *Server {
+	s.t.Helper()
+	standby := newServer(s.t, harness.FreeAddrTB(s.t), s.CA, s.Path("key.pem"), s.settings)
+	standby.run(s.program("pg_basebackup"), "-d", s.URL(), "-D", "data", "--write-recovery-conf", "--checkpoint=fast", "--no-sync", "--no-manifest")
+	standby.Start()
+	return standby
 }
 
 // program returns the path of a program of the newest installed version.
@@ -108,7 +124,7 @@ func (s *Server) run(program string, arguments ...string) {
 func (s *Server) Start() {
 	s.t.Helper()
 	host, port, _ := strings.Cut(s.Address, ":")
-	arguments := []string{"-D", "data", "-h", host, "-p", port, "-k", ""}
+	arguments := []string{"-D", "data", "-h", host, "-p", port, "-k", s.dir}
 	own := []string{"ssl=on", "ssl_cert_file=" + s.CA, "ssl_key_file=" + s.dir + "/key.pem", "hba_file=" + s.dir + "/hba.conf"}
 	for _, setting := range append(own, s.settings...) {
 		arguments = append(arguments, "-c", setting)
@@ -182,7 +198,7 @@ func (s *Server) TrySQL(statements string) (rows []string, err error) {
 	return rows, nil
 }
 
-// Path returns that of a file in the server's directory.
+// Path returns that of a file in the server's directory, which also has its unix socket.
 func (s *Server) Path(name string) string { return filepath.Join(s.dir, name) }
 
 // Client runs a program such as pg_dump as the superuser. Relative paths are in the server's directory.

@@ -31,7 +31,6 @@ func newCursorTable(schema string) *cursorTable {
 	name := table.SQL()
 	create := `CREATE TABLE IF NOT EXISTS ` + name + ` (edge text, source text, ticket bigint NOT NULL, next bigint NOT NULL, ` +
 		`fingerprint bigint NOT NULL, updated timestamptz NOT NULL, PRIMARY KEY (edge, source))`
-	read := `SELECT next, fingerprint FROM ` + name + ` WHERE edge=$1 AND source=$2 FOR UPDATE`
 	insert := `INSERT INTO ` + name + ` (edge,source,ticket,next,fingerprint,updated) VALUES ($1,$2,$3,0,0,now()) ON CONFLICT (edge,source) DO `
 	return &cursorTable{
 		ownTable:    ownTable{name: table, create: []command{{sql: create}}},
@@ -42,8 +41,8 @@ func newCursorTable(schema string) *cursorTable {
 		// Plain SQL can only abort a transaction with an error, here that of a cast.
 		advance: `WITH moved AS (UPDATE ` + name + ` SET next=$5,fingerprint=$6,updated=now() WHERE edge=$1 AND source=$2 AND ticket=$3 AND next=$4 RETURNING 1) ` +
 			`SELECT CASE count(*) WHEN 1 THEN '1' ELSE '` + fencedText + `' END::int FROM moved`,
-		read:  read,
-		guard: `SELECT CASE WHEN next>$3 THEN '` + fencedText + `' END::int FROM (` + read + `) peer`,
+		read:  `UPDATE ` + name + ` SET ticket=ticket#$3 WHERE edge=$1 AND source=$2 RETURNING next, fingerprint`,
+		guard: `SELECT CASE WHEN next>$3 THEN '` + fencedText + `' END::int FROM (SELECT next FROM ` + name + ` WHERE edge=$1 AND source=$2 FOR UPDATE) peer`,
 		// A server notices only after hours that the link has failed in the middle of a request. No timeout covers that,
 		// and a login finds only the sessions of its own upstream that have a mark.
 		evict: `SELECT pg_terminate_backend(a.pid) FROM ` + name + ` c JOIN pg_stat_activity a ON a.backend_xid=c.xmax ` +

@@ -62,7 +62,7 @@ type Driver struct {
 	site        forward.Site
 	cursors     *cursorTable
 	positions   positions
-	strangers   strangers
+	peers       knownPeers
 	copies      copies
 	division    division
 	checked     atomic.Bool // the rights and the statement are known to work

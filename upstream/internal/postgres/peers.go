@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -28,44 +29,46 @@ func (d *Driver) store(ctx context.Context) (string, error) {
 	return known, err
 }
 
-// strangers has the positions of peers that are ahead and prove nothing, as after a restore of the spool.
-type strangers struct {
-	mu   sync.Mutex
-	next map[string]int64 // by source
+// knownPeers has the cursors of peers that the driver has read. The value is 0, or a position that is ahead and proves
+// nothing, as after a restore of the spool.
+type knownPeers struct {
+	mu       sync.Mutex
+	unproven map[string]int64 // by source
 }
 
-func (s *strangers) add(source string, next int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.next == nil {
-		s.next = map[string]int64{}
+func (k *knownPeers) set(source string, unproven int64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.unproven == nil {
+		k.unproven = map[string]int64{}
 	}
-	s.next[source] = next
+	k.unproven[source] = unproven
 }
 
-func (s *strangers) get(source string) int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.next[source]
+func (k *knownPeers) get(source string) (unproven int64, known bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	unproven, known = k.unproven[source]
+	return unproven, known
 }
 
 // followPeers moves a cursor that has just been opened past the messages that the source's peers have stored.
 func (p *publisher) followPeers(opened forward.Cursor, first int64) (forward.Cursor, error) {
-	d, source := p.d, p.transfer.SourceName()
-	for i := range p.peers {
-		for _, c := range []*forward.PeerCursor{&p.peers[i].Main, &p.peers[i].Live} {
+	d, source, peers := p.d, p.transfer.SourceName(), p.transfer.Peers()
+	for i := range peers {
+		for _, c := range []*forward.PeerCursor{&peers[i].Main, &peers[i].Live} {
 			if err := d.readPeer(p.ctx, c); err != nil {
 				return opened, cursorFailed(err)
 			}
 		}
 	}
-	moved, err := p.transfer.Follow(opened, p.peers)
+	moved, err := p.transfer.Follow(opened, peers)
 	if err != nil {
 		return opened, err
 	}
-	for i := range p.peers {
-		if c := &p.peers[i].Main; c.Next > max(first, moved.Next) {
-			d.strangers.add(c.Name, c.Next)
+	for i := range peers {
+		if c := &peers[i].Main; c.Next > max(first, moved.Next) {
+			d.peers.set(c.Name, c.Next)
 		}
 	}
 	if moved.Next > opened.Next {
@@ -77,17 +80,26 @@ func (p *publisher) followPeers(opened forward.Cursor, first int64) (forward.Cur
 	return moved, nil
 }
 
-// readPeer fills in a cursor, if the database has it.
+// readPeer fills in a cursor, if the database has it. The first read fences the peer's requests in the network, which
+// may have been made without a guard. If each read did, two peers would keep fencing each other.
 func (d *Driver) readPeer(ctx context.Context, c *forward.PeerCursor) error {
 	if c.Name == "" {
 		return nil
 	}
+	var change int64
+	if _, known := d.peers.get(c.Name); !known {
+		change = rand.Int64()
+	}
 	var row [][]string
-	err := d.lockCursor(ctx, c.Name, command{sql: d.cursors.read, parameters: text(d.Ledger().Edge(), c.Name), rows: &row})
-	if err == nil && len(row) > 0 && !scan(row[0], &c.Next, &c.Fingerprint) {
+	err := d.lockCursor(ctx, c.Name, command{sql: d.cursors.read, parameters: text(d.Ledger().Edge(), c.Name, decimal(change)), rows: &row})
+	if err != nil || len(row) == 0 {
+		return err
+	}
+	if !scan(row[0], &c.Next, &c.Fingerprint) {
 		return errUnexpected
 	}
-	return err
+	d.peers.set(c.Name, 0)
+	return nil
 }
 
 // withGuards returns the commands on cursors that begin a request, and the index of advance among them. They are in the order
@@ -95,8 +107,8 @@ func (d *Driver) readPeer(ctx context.Context, c *forward.PeerCursor) error {
 func (r *request) withGuards(advance command) (commands []command, own int) {
 	d, source := r.d, r.transfer.SourceName()
 	names := []string{source}
-	for i := range r.peers {
-		names = append(names, r.peers[i].Main.Name)
+	for _, peer := range r.transfer.Peers() {
+		names = append(names, peer.Main.Name)
 	}
 	slices.Sort(names)
 	for _, name := range names {
@@ -104,7 +116,8 @@ func (r *request) withGuards(advance command) (commands []command, own int) {
 			commands = append(commands, advance)
 			continue
 		}
-		limit := max(r.messages[0].QueueOffset, d.strangers.get(name))
+		unproven, _ := d.peers.get(name)
+		limit := max(r.messages[0].QueueOffset, unproven)
 		commands = append(commands, command{sql: d.cursors.guard, parameters: text(d.Ledger().Edge(), name, decimal(limit))})
 	}
 	return commands, slices.Index(names, source)

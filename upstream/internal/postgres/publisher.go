@@ -25,8 +25,7 @@ type publisher struct {
 	d        *Driver
 	ctx      context.Context
 	transfer *forward.Transfer
-	peers    []forward.Peer // of the next request
-	ahead    encoded        // the next request, unless the last one has failed
+	ahead    encoded // the next request, unless the last one has failed
 }
 
 // Open implements forward.Driver.
@@ -39,10 +38,9 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	if t.Source.Topic == forward.GapTopic && t.Source.Spooled() && !p.d.ownsTable() { // a statement would take them for data
 		return forward.Caps{}, cmp.Or(p.d.refresh(p.ctx), forward.ErrUnwanted) // during an outage, gaps stay open
 	}
-	t.State.FindsCopies, p.peers = true, t.Peers()
-	if t.State.Ticket == 0 {
+	if t.State.FindsCopies = true; t.State.Ticket == 0 {
 		cursor, err := p.d.open(p.ctx, t.SourceName())
-		if err == nil && len(p.peers) > 0 {
+		if err == nil {
 			cursor, err = p.followPeers(cursor, ms[0].QueueOffset)
 		}
 		if err != nil {

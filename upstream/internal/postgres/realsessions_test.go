@@ -28,7 +28,10 @@ func TestSendersCreateTheTablesTogether(t *testing.T) {
 	s.SQL(`CREATE SCHEMA "Plant"`)
 	var senders sync.WaitGroup
 	for queue := range 8 {
-		d := startOn(t, s, "Plant.user", "")
+		d, err := New(Options{URL: s.URL(), Table: "Plant.user"})
+		fixture.Must(t, err)
+		d.UseLedger(new(forwardtest.NoteStore).Open(fmt.Sprint("shop-", queue)))
+		forwardtest.Run(t, d)
 		senders.Go(func() {
 			if _, err := d.Send(t.Context(), forwardtest.Orders(queue, readings(0, 10))); err != nil {
 				t.Error(err)
@@ -99,6 +102,15 @@ func TestAcknowledgedRowsSurviveACrash(t *testing.T) {
 	requireEqual(t, s.SQL(`SELECT count(*) FROM readings`), "10")
 }
 
+func trust(t *testing.T, s *pg.Server) *tls.Config {
+	t.Helper()
+	authority, err := os.ReadFile(s.CA)
+	fixture.Must(t, err)
+	config := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
+	config.RootCAs.AppendCertsFromPEM(authority)
+	return config
+}
+
 func TestLogins(t *testing.T) {
 	t.Parallel()
 	s := pg.Start(t)
@@ -108,10 +120,7 @@ func TestLogins(t *testing.T) {
 	s.Stop()
 	s.Start()
 	pooler := s.StartPgBouncer("shop", "right-secret")
-	authority, err := os.ReadFile(s.CA)
-	fixture.Must(t, err)
-	trusting := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
-	trusting.RootCAs.AppendCertsFromPEM(authority)
+	trusting := trust(t, s)
 
 	for _, c := range []struct {
 		login, address, query string
@@ -140,4 +149,61 @@ func TestLogins(t *testing.T) {
 			fixture.Must(t, d.Features().Probe(t.Context()))
 		}
 	}
+}
+
+func TestAbandonedSessionsAreEnded(t *testing.T) {
+	t.Parallel()
+	for name, pooled := range map[string]bool{"direct": false, "pgbouncer": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := pg.Start(t)
+			s.SQL(`CREATE USER shop PASSWORD 'secret'; GRANT CREATE ON SCHEMA public TO shop`)
+			address := s.Address
+			if pooled {
+				address = s.StartPgBouncer("shop", "secret")
+			}
+			o := Options{URL: "postgres://shop:secret@" + address + "/postgres?sslmode=require", Table: "readings", TLS: trust(t, s)}
+			forwardtest.SendAll(t, start(t, new(forwardtest.NoteStore), o), readings(0, 1))
+			requireStandby := func(names string) {
+				s.SQL(`ALTER SYSTEM SET synchronous_standby_names = '` + names + `'`)
+				s.Stop()
+				s.Start()
+			}
+			requireStandby("absent")
+
+			// Each attempt leaves a commit that waits. The second driver is the first after a restart of the process.
+			o.Timeout = time.Second
+			for range 2 {
+				d, queue := start(t, new(forwardtest.NoteStore), o), 0
+				for range 2 {
+					fixture.Eventually(t, func() error {
+						queue++
+						if _, err := d.Send(t.Context(), forwardtest.Orders(queue, readings(0, 1))); !strings.Contains(fmt.Sprint(err), "synchronous standby") {
+							return fmt.Errorf("got %w", err)
+						}
+						return nil
+					})
+					requireEqual(t, s.SQL(`SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'`), "1")
+				}
+			}
+		})
+	}
+}
+
+func TestUserWithoutRightsOnSessionsCanSend(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	s.SQL(`CREATE USER shop PASSWORD 'secret'; GRANT CREATE ON SCHEMA public TO shop; REVOKE ALL ON pg_locks FROM public`)
+	d := start(t, new(forwardtest.NoteStore), Options{URL: "postgres://shop:secret@" + s.Address + "/postgres", Table: "readings"})
+	forwardtest.SendAll(t, d, readings(0, 10))
+}
+
+func TestSocketAndOptions(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	s.SQL(`CREATE SCHEMA plant`)
+	_, port, _ := strings.Cut(s.Address, ":")
+	url := "postgres://postgres@/postgres?host=" + s.Path("") + "&port=" + port + "&options=-c%20search_path%3Dplant&application_name=till"
+	forwardtest.SendAll(t, start(t, new(forwardtest.NoteStore), Options{URL: url, Table: "readings"}), readings(0, 10))
+	requireEqual(t, s.SQL(`SELECT count(*) FROM plant.readings, pg_stat_activity WHERE application_name = 'till' AND client_addr IS NULL`), "10")
 }
