@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/sluicemq/sluice/sockets"
 )
 
 // Example is a URL for error messages.
@@ -40,11 +38,11 @@ type Host struct {
 // IsSocket reports whether the server is reached through a unix socket.
 func (h Host) IsSocket() bool { return strings.HasPrefix(h.Name, "/") }
 
-// Address returns host:port, or the address of the unix socket.
+// Address returns host:port, or the path of the unix socket.
 func (h Host) Address() string {
 	port := strconv.Itoa(int(h.Port))
 	if h.IsSocket() {
-		return sockets.UnixPrefix + path.Join(h.Name, ".s.PGSQL."+port)
+		return path.Join(h.Name, ".s.PGSQL."+port)
 	}
 	return net.JoinHostPort(h.Name, port)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/pgtarget"
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/text/redact"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 // neutralSettings override each setting that pgconn would take from a PG* variable or a file in the home directory,
@@ -106,7 +107,9 @@ func (p *pool) logIn(ctx context.Context, c *conn) (err error) {
 func (p *pool) logInAt(ctx context.Context, c *conn, host pgtarget.Host) error {
 	limited, cancel := context.WithTimeout(ctx, cmp.Or(p.url.ConnectTimeout, p.timeout))
 	defer cancel()
-	c.address = host.Address()
+	if c.address = host.Address(); host.IsSocket() {
+		c.address = sockets.UnixPrefix + c.address
+	}
 	socket, err := p.link.Connect(limited, c.address, nil, c.meter)
 	if err != nil {
 		return fmt.Errorf("cannot connect to PostgreSQL at %s: %w", c.address, err)
