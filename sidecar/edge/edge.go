@@ -183,7 +183,7 @@ func (e *Edge) ledgerLocked(name string) *forward.Ledger {
 	if e.ledgers[name] == nil {
 		edges := e.header.Copies.Edges
 		e.ledgers[name] = e.table.NewLedger(forward.LedgerOptions{
-			Edge: e.o.ID, FormerEdges: edges[:len(edges)-1], Epoch: e.header.Epoch, Opened: e.opened, Upstream: name,
+			Edge: e.o.ID, EdgePrefix: e.o.IDPrefix, FormerEdges: edges[:len(edges)-1], Epoch: e.header.Epoch, Opened: e.opened, Upstream: name,
 			FS: e.o.FS, DriverDir: filepath.Join(e.o.Dir, "lanes"),
 			Fingerprint: e.fingerprint, Fence: e.fence, Process: e.process, Logger: e.o.Logger.With("upstream", name),
 		})

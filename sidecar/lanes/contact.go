@@ -70,7 +70,7 @@ func (s *Set) keepContact(sched *scheduler, sender *sender) {
 			reportAt = time.Now().Add(firstReport)
 		}
 		switch {
-		case sched.verify(sender, topics) != nil:
+		case sched.verify(sender, topics, s.plan.Load().rules.to(sched.name) == nil) != nil:
 			wake.SleepOr(sender.life, sched.verifyPause(time.Since(working)), sender.contact.due)
 			continue
 		case time.Now().Before(reportAt):
@@ -88,11 +88,13 @@ func (s *Set) keepContact(sched *scheduler, sender *sender) {
 	}
 }
 
-// verify tests the upstream, unless no rule leads there or batches show its state.
-func (s *scheduler) verify(sender *sender, topics []string) (err error) {
+// verify tests the upstream, unless no rule leads there or batches show its state. spare means that it is only a failover upstream.
+func (s *scheduler) verify(sender *sender, topics []string, spare bool) (err error) {
 	s.mu.Lock()
-	successes := s.successes
-	idle := s.outage == nil && (sender.contact.pending || successes == sender.contact.successes)
+	successes, outage := s.successes, s.outage
+	// The routes have returned to their preferred upstreams, so no batch will end the outage.
+	unused := spare && outage != nil && time.Since(outage.failedAt) > s.settings.Load().StallAfter && s.live.empty() && s.backlog.empty() && len(s.permits) == 0
+	idle := unused || outage == nil && (sender.contact.pending || successes == sender.contact.successes)
 	sender.contact.successes = successes
 	s.mu.Unlock()
 	responded := false
@@ -103,6 +105,9 @@ func (s *scheduler) verify(sender *sender, topics []string) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sender.contact.responded = sender.contact.responded || responded
+	if unused && responded && s.outage == outage {
+		s.endOutageLocked()
+	}
 	if len(topics) == 0 {
 		sender.contact.rejection = nil
 	}

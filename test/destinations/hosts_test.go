@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -44,6 +45,18 @@ func (h *host) command(words ...string) string {
 		h.t.Fatalf("%q: %v\n%s", words, err, out)
 	}
 	return string(out)
+}
+
+// backUp copies the data of the stopped host. restore restarts the running host with that copy.
+func (h *host) backUp() (restore func()) {
+	h.t.Helper()
+	backup := filepath.Join(h.t.TempDir(), "backup")
+	fixture.Must(h.t, exec.Command("cp", "-a", h.data, backup).Run())
+	return func() {
+		h.Stop()
+		fixture.Must(h.t, os.RemoveAll(h.data), os.Rename(backup, h.data))
+		h.start()
+	}
 }
 
 func (h *host) awaitDrained() { h.t.Helper(); h.command("status", "--until-drained") }

@@ -89,6 +89,9 @@ func TestPostgresHarmlessRepeats(t *testing.T) {
 	s.send("readings", "", 100, 110, jsonReading)
 	replay()
 	requireRows(t, db, `SELECT count(*), count(DISTINCT id) FROM readings`, "112|112")
+	const device = `{"time": "2020-01-01", "origin": "a", "topic": "b", "id": "17", "body": null, "ordering_key": `
+	db.SQL(`PREPARE once AS ` + r.sql("once.sql") + `; EXECUTE once('[` + device + `"fridge"}, ` + device + `"oven"}]');` + r.sql("unique.sql"))
+	requireRows(t, db, `SELECT ordering_key, body FROM readings WHERE id = '17' ORDER BY 1`, "fridge|null", "oven|null")
 	if got := c.forwarding(); len(got.Health) > 0 {
 		t.Errorf("%+v", got)
 	}

@@ -4,10 +4,8 @@ package destinations
 
 import (
 	"fmt"
-	"os"
 	"testing"
 
-	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness/postgres"
 )
 
@@ -113,8 +111,7 @@ func TestPostgresRestoredCore(t *testing.T) {
 	online, offline := c.startShop("shop-1"), c.startShop("shop-2")
 	online.send("readings", "", 0, 100, jsonReading)
 	c.Stop()
-	backup := t.TempDir() + "/backup"
-	run(t, "cp", "-a", c.data, backup)
+	restore := c.backUp()
 	c.start()
 	online.send("readings", "", 100, 200, jsonReading)
 	offline.send("readings", "fridge", 200, 300, jsonReading)
@@ -122,9 +119,7 @@ func TestPostgresRestoredCore(t *testing.T) {
 	c.awaitDrained()
 
 	offline.Stop()
-	c.Stop()
-	fixture.Must(t, os.RemoveAll(c.data), os.Rename(backup, c.data))
-	c.start()
+	restore()
 	online.send("readings", "", 400, 900, jsonReading)
 	c.awaitDrained()
 	c.Stop()
@@ -137,4 +132,22 @@ func TestPostgresRestoredCore(t *testing.T) {
 	if got := c.forwarding(); len(got.Health)+len(got.Upstreams[0].Sender.Ranges) > 0 {
 		t.Errorf("%+v", got)
 	}
+}
+
+func TestPostgresCoreRestoredFromBeforeItsRoute(t *testing.T) {
+	t.Parallel()
+	db := postgres.Start(t)
+	c := startCore(t, "")
+	s := c.startShop("shop-1")
+	s.send("readings", "", 0, 100, jsonReading)
+	c.Stop()
+	restore := c.backUp()
+	c.configure(`upstreams: {db: ` + tableAt(db, "readings") + `}`)
+	c.start()
+	s.send("readings", "", 100, 200, jsonReading)
+	c.awaitDrained()
+	restore()
+	s.send("readings", "", 200, 300, jsonReading)
+	c.awaitDrained()
+	awaitReadings(t, 300, numbersIn(db, "readings"))
 }

@@ -123,3 +123,23 @@ func (m *model) replaceUpstream(rng *rand.Rand) {
 	m.sleep(cursorsGoWithin)
 	m.sendToAllKeys()
 }
+
+func TestFailoverUpstreamRecoversWithoutABatch(t *testing.T) {
+	natstest.Bubble(t, func(t *testing.T) {
+		rng := rand.New(rand.NewPCG(1, 0))
+		m := newModel(t, kindNamed("postgres"), rng)
+		spare, _ := m.startCluster("spare", localHost, rng).(*postgresCluster)
+		m.sendsOversized, m.config.spare = false, spare
+		m.reload()
+		spare.Stop()
+		m.faultsEnd = time.Now().Add(time.Minute)
+		m.link.disconnect(m.faultsEnd)
+		m.traffic(rng)
+		m.drain()
+		spare.Restart()
+		m.sleep(5 * time.Minute)
+		if report := m.status(); len(report.Health) > 0 {
+			t.Error(report.Problems)
+		}
+	})
+}

@@ -111,8 +111,17 @@ func (s *State) share(from, to int64) error {
 // Unix milliseconds, or 0. A restored broker gets the messages of that history again from its edges, in any queue and at any offset.
 func (t *Transfer) ForkedAt() int64 { return t.State.ledger.forkedAt.Load() }
 
-// noteFork sets the time for Transfer.ForkedAt, which is saved before the next request.
-func (s *State) noteFork() {
+// FormerStores returns LedgerOptions.EdgePrefix if a cursor that has just been opened is the upstream's first in its store, and
+// else "". The cursors of such ids there show that the spool was lost, or restored from before it had an id. The driver then calls NoteFork.
+func (t *Transfer) FormerStores(c *Cursor) (edgePrefix string) {
+	if l := t.State.ledger; c.Next == 0 && !l.HasUsed(c.Store) {
+		return l.o.EdgePrefix
+	}
+	return ""
+}
+
+// NoteFork sets the time for Transfer.ForkedAt, which is saved before the next request.
+func (s *State) NoteFork() {
 	s.ForkedAt = time.Now().UnixMilli()
 	s.ledger.forkedAt.Store(s.ForkedAt)
 }

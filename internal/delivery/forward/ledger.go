@@ -22,6 +22,7 @@ import (
 // LedgerOptions configure a Ledger.
 type LedgerOptions struct {
 	Edge        string            // see cargo.CheckEdge
+	EdgePrefix  string            // a broker's name, or empty. The id of each store under that name is the prefix, a hyphen and a random end of fixed length
 	FormerEdges []string          // ids that the edge has had before
 	Epoch       string            // of the spool
 	Upstream    string            // its name; two upstreams that lead to one broker have separate cursors there

@@ -134,7 +134,7 @@ func (t *Transfer) Follow(own Cursor, peers []Peer) (Cursor, error) {
 		case err != nil:
 			return own, err
 		case !same:
-			st.noteFork()
+			st.NoteFork()
 			continue
 		}
 		switch fingerprint, err := st.fingerprintAt(t.Messages, next-1); {

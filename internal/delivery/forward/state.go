@@ -187,7 +187,7 @@ func (s *State) fingerprintAt(ms []message.Message, offset int64) (int64, error)
 // queue stays the same.
 func (s *State) renew(first int64, cause Cause) {
 	if cause == CauseNewEpoch && s.FindsCopies {
-		s.noteFork()
+		s.NoteFork()
 	} else {
 		s.ledger.Report(s.Source, first, max(s.Acked, s.Sent), cause)
 	}

@@ -214,6 +214,10 @@ func (u *URL) set(name, value string) (err error) {
 			return errors.New("want a number of seconds for connect_timeout")
 		}
 		u.ConnectTimeout = time.Duration(seconds) * time.Second
+	case "gssencmode":
+		if value == "require" {
+			return errors.New("gssencmode=require is not supported; use sslmode=verify-full")
+		}
 	case "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout": // Sluice watches its connections itself
 	default:
 		return fmt.Errorf("the parameter %s is not supported; remove it", name)

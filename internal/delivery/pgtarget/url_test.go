@@ -25,12 +25,12 @@ func TestParseURL(t *testing.T) {
 		"postgres://%2Fvar%2Flib%2Fpostgresql/p":                  {Hosts: socket, Database: "p"},
 		"postgres://a@db/b?user=u&password=x+y&dbname=p":          {Hosts: db, Database: "p", User: "u", Password: "x+y"},
 
-		"postgres://db?options=-c%20search_path%3Dplant":                        {Hosts: db, Options: "-c search_path=plant"},
-		"postgres://db?connect_timeout=10&application_name=shop&keepalives=1":   {Hosts: db, Application: "shop", ConnectTimeout: 10 * time.Second},
-		"postgres://db?channel_binding=require":                                 {Hosts: db, ChannelBinding: "require", Encryption: Required},
-		"postgres://db?sslrootcert=system":                                      {Hosts: db, Encryption: Required},
-		"postgres://db?sslrootcert=/ca.pem&sslmode=disable":                     {Hosts: db, Encryption: Disabled},
-		"postgres://db?sslmode=verify-ca&sslrootcert=a&sslcert=b&sslkey=c%20d&": {Hosts: db, Encryption: Required, CA: "a", Cert: "b", Key: "c d"},
+		"postgres://db?options=-c%20search_path%3Dplant":                                         {Hosts: db, Options: "-c search_path=plant"},
+		"postgres://db?connect_timeout=10&application_name=shop&keepalives=1&gssencmode=disable": {Hosts: db, Application: "shop", ConnectTimeout: 10 * time.Second},
+		"postgres://db?channel_binding=require":                                                  {Hosts: db, ChannelBinding: "require", Encryption: Required},
+		"postgres://db?sslrootcert=system":                                                       {Hosts: db, Encryption: Required},
+		"postgres://db?sslrootcert=/ca.pem&sslmode=disable":                                      {Hosts: db, Encryption: Disabled},
+		"postgres://db?sslmode=verify-ca&sslrootcert=a&sslcert=b&sslkey=c%20d&":                  {Hosts: db, Encryption: Required, CA: "a", Cert: "b", Key: "c d"},
 	} {
 		if got, err := ParseURL(text); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, %v; want %+v", text, got, err, want)

@@ -105,7 +105,7 @@ func Remedy(text string) string {
 // lastPeer returns the innermost address in a chain, or "the server" if it names none.
 func lastPeer(chain []string) (peer string, named bool) {
 	for _, clause := range slices.Backward(chain) {
-		found := address.FindAllStringSubmatch(clause, -1)
+		found := address.FindAllStringSubmatch(advice.ReplaceAllString(clause, ""), -1) // or it may name the next server
 		if len(found) > 0 {
 			last := found[len(found)-1]
 			return last[1] + last[2], true

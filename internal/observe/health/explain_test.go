@@ -14,6 +14,7 @@ const (
 func TestAChainOfErrorsBecomesItsPlainReason(t *testing.T) {
 	for _, tt := range []struct{ chain, want string }{
 		{routeCall + "request not sent: dial tcp 10.0.0.1:9876: connect: connection refused", "connection refused by 10.0.0.1:9876"},
+		{"cannot connect to PostgreSQL at a:1: connection refused; cannot use PostgreSQL at b:2: it is a standby", "connection refused by a:1"},
 		{routeCall + "request sent, outcome unknown: no answer in time", "core:9876 does not respond in time"},
 		{routeCall + "connection lost: read tcp [::1]:47684->[::2]:3: read: connection reset by peer", "the connection to [::2]:3 was closed"},
 		{routeCall + "request not sent: something new", "name server core:9876: something new"},

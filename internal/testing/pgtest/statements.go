@@ -128,6 +128,8 @@ func (s *Server) countCopies(wanted []Row) (rows result) {
 func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (result, *pgproto3.ErrorResponse) {
 	s, key := c.server, cursorKey{p[0], p[1]}
 	switch holder := s.locks[key]; {
+	case is("SELECT 1 FROM"): // no test gives a core another id
+		return nil, nil
 	case is("SELECT source, next"):
 		return s.list(p[0], integer(p[1])), nil
 	case is("SELECT pg_terminate_backend") && holder != nil && !holder.executing:

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -72,6 +73,20 @@ func (c *copies) earlierTwins(key digest, offset int64) int64 {
 		c.twins[key], c.offsets = slices.Insert(offsets, n, offset), c.offsets+1
 	}
 	return int64(n)
+}
+
+// findFormerStore takes the cursors of an earlier id of the core for a fork.
+func (p *publisher) findFormerStore(opened *forward.Cursor) error {
+	prefix := p.transfer.FormerStores(opened)
+	if prefix == "" {
+		return nil
+	}
+	var found [][]string
+	_, err := p.d.transact(p.ctx, command{sql: p.d.cursors.findFormer, parameters: text(p.d.Ledger().Edge(), prefix+"-"), rows: &found})
+	if len(found) > 0 {
+		p.transfer.State.NoteFork()
+	}
+	return cursorFailed(err)
 }
 
 // mayBeCopy reports whether a message can be older than a fork. Times are in Unix milliseconds.

@@ -21,6 +21,7 @@ type cursorTable struct {
 	ownTable
 	addIdentity, identify      string
 	open, advance, evict, list string // $1 is the edge, and $2 the source
+	findFormer                 string // $1 is the edge, and $2 its prefix
 	read, guard                string // likewise, for the cursor of a peer
 }
 
@@ -41,8 +42,9 @@ func newCursorTable(schema string) *cursorTable {
 		// Plain SQL can only abort a transaction with an error, here that of a cast.
 		advance: `WITH moved AS (UPDATE ` + name + ` SET next=$5,fingerprint=$6,updated=now() WHERE edge=$1 AND source=$2 AND ticket=$3 AND next=$4 RETURNING 1) ` +
 			`SELECT CASE count(*) WHEN 1 THEN '1' ELSE '` + fencedText + `' END::int FROM moved`,
-		read:  `UPDATE ` + name + ` SET ticket=ticket#$3 WHERE edge=$1 AND source=$2 RETURNING next, fingerprint`,
-		guard: `SELECT CASE WHEN next>$3 THEN '` + fencedText + `' END::int FROM (SELECT next FROM ` + name + ` WHERE edge=$1 AND source=$2 FOR UPDATE) peer`,
+		read:       `UPDATE ` + name + ` SET ticket=ticket#$3 WHERE edge=$1 AND source=$2 RETURNING next, fingerprint`,
+		guard:      `SELECT CASE WHEN next>$3 THEN '` + fencedText + `' END::int FROM (SELECT next FROM ` + name + ` WHERE edge=$1 AND source=$2 FOR UPDATE) peer`,
+		findFormer: `SELECT 1 FROM ` + name + ` WHERE edge<>$1 AND length(edge)=length($1) AND strpos(edge,$2)=1 AND next>0 LIMIT 1`,
 		// A server notices only after hours that the link has failed in the middle of a request. No timeout covers that,
 		// and a login finds only the sessions of its own upstream that have a mark.
 		evict: `SELECT pg_terminate_backend(a.pid) FROM ` + name + ` c JOIN pg_stat_activity a ON a.backend_xid=c.xmax ` +

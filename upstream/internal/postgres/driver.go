@@ -22,6 +22,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -51,6 +52,9 @@ type Options struct {
 
 // siteName is Site.Broker for all databases.
 const siteName = "postgres"
+
+// selectsSchema matches the options of a URL that can give a name in a statement another meaning.
+var selectsSchema = regexp.MustCompile(`(?i)search.path|role`)
 
 // A Driver sends to one database.
 type Driver struct {
@@ -107,7 +111,7 @@ func New(o Options) (*Driver, error) {
 	if d.target = " table=" + o.Table; o.Table == "" {
 		d.target = fmt.Sprintf(" statement=%016x", xxhash.Sum64String(o.Statement))
 	}
-	if url.Options != "" { // they may have a search path
+	if selectsSchema.MatchString(url.Options) {
 		d.target += fmt.Sprintf(" options=%016x", xxhash.Sum64String(url.Options))
 	}
 	d.destination = siteName + " " + database + d.target

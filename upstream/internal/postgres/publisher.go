@@ -43,6 +43,9 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 		if err == nil {
 			cursor, err = p.followPeers(cursor, ms[0].QueueOffset)
 		}
+		if err == nil {
+			err = p.findFormerStore(&cursor)
+		}
 		if err != nil {
 			return forward.Caps{}, err
 		}
