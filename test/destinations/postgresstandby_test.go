@@ -151,3 +151,16 @@ func TestPostgresCoreRestoredFromBeforeItsRoute(t *testing.T) {
 	c.awaitDrained()
 	awaitReadings(t, 300, numbersIn(db, "readings"))
 }
+
+func TestPostgresTwoRoutesIntoOneTable(t *testing.T) {
+	t.Parallel()
+	db := postgres.Start(t)
+	c := startCore(t, fmt.Sprintf(`upstreams: {a: %s, b: %[1]s}, routes: [{topics: [readings], upstream: a}, {topics: [readings], upstream: b}]`,
+		tableAt(db, "readings")))
+	s := c.startShop("shop-1")
+	for n := 0; n < 10_000; n += 1000 {
+		s.send("readings", "", n, n+1000, jsonReading)
+	}
+	c.awaitDrained()
+	awaitReadings(t, 10_000, numbersIn(db, "readings"))
+}

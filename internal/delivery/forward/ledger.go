@@ -22,7 +22,7 @@ import (
 // LedgerOptions configure a Ledger.
 type LedgerOptions struct {
 	Edge        string            // see cargo.CheckEdge
-	EdgePrefix  string            // a broker's name, or empty. The id of each store under that name is the prefix, a hyphen and a random end of fixed length
+	EdgePrefix  string            // a broker's name, which with a hyphen begins the id of each store that it has had; may be empty
 	FormerEdges []string          // ids that the edge has had before
 	Epoch       string            // of the spool
 	Upstream    string            // its name; two upstreams that lead to one broker have separate cursors there
@@ -233,7 +233,7 @@ func sourceName(upstream string, n *Note) string {
 	return fmt.Sprintf("%s/%s/%s", n.Epoch, cmp.Or(n.Alias, upstream), n.Source.Key())
 }
 
-// Name returns one that is the same in each process that runs this upstream on this spool, and differs from all others.
+// Name identifies the upstream of this spool, in each process that runs it.
 func (l *Ledger) Name() string { return l.o.Edge + "/" + l.o.Epoch + "/" + l.o.Upstream }
 
 // Edge returns the id that forwarded messages carry.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -89,9 +90,14 @@ func (p *publisher) findFormerStore(opened *forward.Cursor) error {
 	return cursorFailed(err)
 }
 
-// mayBeCopy reports whether a message can be older than a fork. Times are in Unix milliseconds.
+// mayBeCopy reports whether a message can be older than a fork: it was in the backup, or an edge may have sent it again.
+// Times are in Unix milliseconds.
 func mayBeCopy(m *message.Message, forkedAt int64) bool {
-	return min(m.CorrectedBornTime(), m.StoreTimestamp) < forkedAt+forkMargin.Milliseconds() && m.StoreTimestamp < forkedAt+forkMemory.Milliseconds()
+	if m.StoreTimestamp <= forkedAt {
+		return true
+	}
+	return m.StoreTimestamp < forkedAt+forkMemory.Milliseconds() && len(origin.Of(m.Properties)) > 0 &&
+		min(m.CorrectedBornTime(), m.StoreTimestamp) < forkedAt+forkMargin.Milliseconds()
 }
 
 // leaveOutCopies takes the rows that the table has already out of a request.

@@ -21,8 +21,8 @@ type cursorTable struct {
 	ownTable
 	addIdentity, identify      string
 	open, advance, evict, list string // $1 is the edge, and $2 the source
-	findFormer                 string // $1 is the edge, and $2 its prefix
 	read, guard                string // likewise, for the cursor of a peer
+	findFormer                 string // $1 is the edge, and $2 its prefix
 }
 
 const fencedText = "sluice: the cursor has changed"

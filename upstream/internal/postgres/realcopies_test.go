@@ -18,6 +18,8 @@ func storedAgain(from int64, ms ...[]message.Message) []message.Message {
 	again := slices.Concat(ms...)
 	for i := range again {
 		again[i].QueueOffset, again[i].StoreTimestamp = from+int64(i), time.Now().UnixMilli()
+		again[i].Properties = slices.Clone(again[i].Properties)
+		again[i].SetProperty(forward.PropertyEdge, "shop-1")
 	}
 	return again
 }
