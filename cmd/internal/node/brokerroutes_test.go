@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/client"
@@ -71,6 +72,7 @@ func (c *routingCore) sendAndClose(conn *client.Client, topic string, bodies []s
 	for _, body := range bodies {
 		_, err := producer.Send(c.t.Context(), client.NewMessage(topic, []byte(body)))
 		must(c.t, err)
+		synctest.Wait() // a full store rejects a producer that is half a segment ahead of the saves that retention has asked for
 	}
 	must(c.t, conn.Close())
 	time.Sleep(15 * time.Second)
