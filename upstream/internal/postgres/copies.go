@@ -117,6 +117,9 @@ func (r *request) leaveOutCopies() error {
 		r.transfer.ReportCopies(r.messages[doubtful[0]].QueueOffset, r.messages[doubtful[len(doubtful)-1]].QueueOffset+1)
 		return nil
 	}
+	if len(r.copies) == 0 {
+		return err
+	}
 	var missing []message.Message
 	for i := range r.messages {
 		if _, isCopy := slices.BinarySearch(r.copies, i); !isCopy {
@@ -124,7 +127,7 @@ func (r *request) leaveOutCopies() error {
 		}
 	}
 	r.store = r.encode(missing).store
-	return err
+	return nil
 }
 
 // findCopies returns the sorted indexes of those doubtful messages that the table has.
@@ -145,6 +148,9 @@ func (r *request) findCopies(doubtful []int) (found []int, _ error) {
 		twins = append(twins, d.copies.earlierTwins(key, r.messages[i].QueueOffset))
 	}
 	counts, err := d.countCopies(r.ctx, rows)
+	if err != nil {
+		return nil, err
+	}
 	for _, row := range counts {
 		var n, count int64
 		if !scan(row, &n, &count) || n < 1 || n > int64(len(doubtful)) {
@@ -155,7 +161,7 @@ func (r *request) findCopies(doubtful []int) (found []int, _ error) {
 		}
 	}
 	slices.Sort(found)
-	return found, err
+	return found, nil
 }
 
 // countCopies returns the result of that statement. The error is errNoLookUp unless another attempt may succeed.
@@ -173,6 +179,6 @@ func (d *Driver) countCopies(ctx context.Context, rows *columnArrays) (counts []
 		return nil, fmt.Errorf("%s: %w", errNoLookUp.Error(), err)
 	}
 	d.copies.failedAt.Store(new(time.Now()))
-	d.log.Warn("cannot look for the rows from before a restore; reporting their range instead", "err", err)
+	d.pool.log.Warn("cannot look for the rows from before a restore; reporting their range instead", "err", err)
 	return nil, errNoLookUp
 }

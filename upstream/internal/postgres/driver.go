@@ -60,7 +60,6 @@ var selectsSchema = regexp.MustCompile(`(?i)search.path|role`)
 type Driver struct {
 	*forward.Core
 	pool        *pool
-	log         *slog.Logger
 	destination string
 	target      string // the end of destination, which has no address
 	site        forward.Site
@@ -86,7 +85,7 @@ func New(o Options) (*Driver, error) {
 		return nil, errors.New("want the name of a user, in the URL or beside it")
 	}
 	url.Database = cmp.Or(url.Database, url.User)
-	d := &Driver{statement: o.Statement, log: o.Logger}
+	d := &Driver{statement: o.Statement}
 	var table pgtarget.Table
 	switch {
 	case (o.Table == "") == (o.Statement == ""):

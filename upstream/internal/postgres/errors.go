@@ -53,6 +53,14 @@ func describe(e *pgconn.PgError) string {
 	return strings.Join(strings.Fields(fmt.Sprintf("%s (SQLSTATE %.5s)", redact.Quote(fmt.Sprintf("%.300s", e.Message)), e.Code)), " ")
 }
 
+// describeFailure returns an error of pgconn as the status may show it.
+func describeFailure(err error) error {
+	if response, responded := errors.AsType[*pgconn.PgError](err); responded {
+		return errors.New(describe(response))
+	}
+	return err
+}
+
 func classOf(e *pgconn.PgError) string { return e.Code[:min(2, len(e.Code))] }
 
 // concernsServer reports whether no row can be the cause. An error with a position is one in the statement's text.
@@ -77,11 +85,7 @@ type connectionError struct {
 }
 
 func (e *connectionError) Error() string {
-	cause := e.err.Error()
-	if response, ok := errors.AsType[*pgconn.PgError](e.err); ok {
-		cause = describe(response)
-	}
-	return fmt.Sprintf("the connection to PostgreSQL at %s has failed: %s", e.address, cause)
+	return fmt.Sprintf("the connection to PostgreSQL at %s has failed: %s", e.address, describeFailure(e.err))
 }
 
 func (e *connectionError) Unwrap() error { return e.err }

@@ -38,7 +38,8 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	if t.Source.Topic == forward.GapTopic && t.Source.Spooled() && !p.d.ownsTable() { // a statement would take them for data
 		return forward.Caps{}, cmp.Or(p.d.refresh(p.ctx), forward.ErrUnwanted) // during an outage, gaps stay open
 	}
-	if t.State.FindsCopies = true; t.State.Ticket == 0 {
+	t.State.FindsCopies = true
+	if t.State.Ticket == 0 {
 		cursor, err := p.d.open(p.ctx, t.SourceName())
 		if err == nil {
 			cursor, err = p.followPeers(cursor, ms[0].QueueOffset)

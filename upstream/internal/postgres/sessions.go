@@ -136,11 +136,3 @@ func (p *pool) isAbandoned(key int64, c *conn) bool {
 	}
 	return place == int64(c.place) || !p.conns[place].meter.Connected()
 }
-
-// describeFailure returns an error of pgconn as the status may show it.
-func describeFailure(err error) error {
-	if response, responded := errors.AsType[*pgconn.PgError](err); responded {
-		return errors.New(describe(response))
-	}
-	return err
-}
