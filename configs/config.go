@@ -295,7 +295,7 @@ type Sidecar struct {
 	// Store a message once if any producer sends it again with the same ID, topic and body. See
 	// docs/guarantees.md#repeated-sends.
 	Deduplicate bool `koanf:"deduplicate"`
-	// Queue count of a local topic that the upstream does not know.
+	// Queue count of a local topic that the upstream does not know. That of an MQTT bridge gets one.
 	DefaultQueues int64 `koanf:"default_queues" default:"4"`
 	// Delay of each level, starting with level 1. Use the levels of the upstream's brokers.
 	DelayLevels string `koanf:"delay_levels" default:"1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h" join:" "`

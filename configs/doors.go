@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -24,7 +25,7 @@ type Limits struct {
 type DoorUser struct {
 	// User name.
 	User string `koanf:"user"`
-	// Password. Omit it with `access.authentication`.
+	// Password. For MQTT and HTTP, it can be a hash from `mosquitto_passwd`. With `access.authentication`, omit it unless it is a hash.
 	Password string `koanf:"password" secret:"true"`
 	// Replaces `limits.client_messages` for this user, unless 0.
 	Messages int64 `koanf:"messages" default:"0"`
@@ -58,14 +59,25 @@ func (k *checker) doorUsers(door string, users []DoorUser, l Limits) {
 			k.failf(key+".user", "want a name without a colon")
 		case seen[u.User]:
 			k.failf(key+".user", "%s is given twice", u.User)
+		case u.Password == "" && door == "sidecar.inputs.mqtt" && k.c.Sidecar.Doors.MQTT.PasswordFile != "":
 		case u.Password == "" && !k.c.Access.Authentication:
 			k.failf(key+".user", "%s has no password; give one, or set access.authentication", u.User)
+		case passwd.IsHash(u.Password):
+			k.passwordHash(key+".password", door, u.Password)
 		case u.Password != "" && k.c.Access.Authentication:
 			k.failf(key+".password", "has no effect with access.authentication, which uses the passwords of the user table; remove it")
 		}
 		seen[u.User] = true
 		k.clientRate(key+".messages", u.Messages, l.Messages)
 		k.clientRate(key+".bytes", int64(u.Bytes), int64(l.Bytes))
+	}
+}
+
+func (k *checker) passwordHash(key, door, text string) {
+	if _, err := passwd.Parse(text); err != nil {
+		k.failf(key, "%s", err)
+	} else if door == "sidecar.inputs.rocketmq" {
+		k.failf(key, "is a hash, but RocketMQ clients sign with the password itself")
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/net/listen"
+	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -93,6 +94,9 @@ func (k *checker) access() {
 		k.clash("access.authorization", "access.authentication", "requires access.authentication, because access rules apply to authenticated users")
 	}
 	k.secret("access.admin", "user", a.Admin.User, "password", a.Admin.Password, a.Admin.PasswordFile)
+	if passwd.IsHash(a.Admin.Password) {
+		k.failf("access.admin.password", "want a password, not its hash")
+	}
 	k.secret("access.inner", "user", a.Inner.User, "password", a.Inner.Password, a.Inner.PasswordFile)
 }
 

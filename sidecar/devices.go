@@ -90,7 +90,7 @@ func openMQTT(s *Sidecar, o *Options, sp *spool.Spool, in *ingest.Door) (_ devic
 	m.Ingest, m.Topics, m.Sockets, m.Dir, m.Budget, m.Logger = in, s.ingest, o.Sockets, filepath.Join(o.Dir, "config"), o.Budget, o.Logger
 	m.FS, m.Suspended, m.Skipped, m.Absent, m.Log = cmp.Or(m.FS, o.FS), sp.Suspended, in.Skipped, in, s.mqttLog(sp)
 	m.Listener, m.Commands, m.Settings = s.devices.mqttPort, s.commands, o.settings().mqtt(s.edge.ID())
-	m.Expiry, m.Reply = s.expiry, in.Reply
+	m.Expiry, m.Reply, m.Age, m.Readable = s.expiry, in.Reply, s.certainAge, in.HasReadRight
 	m.Confirm = func(ctx context.Context, topic string, at ingest.Stored) bool {
 		return s.streams.Confirm(ctx, sp.Queue(topic, at.QueueID), at.QueueOffset, at.QueueOffset+1, time.Now().Add(confirmWithin))
 	}

@@ -29,7 +29,12 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 	for name := range o.Upstreams {
 		s.checkpoints.FormerEdges = (*forward.Ledger)(s.edge.Ledger(name)).Edges()[1:] // the same for all
 	}
+	var retained downlink.Retained
+	if o.MQTT.Listen != "" {
+		retained = mqttRetained{&s.devices}
+	}
 	s.downlinks, err = downlink.New(downlink.Options{
+		Retained: retained,
 		Settings: o.settings().downlinks(s.edge.ID()), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
 		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints, Expiry: s.expiry, Commands: s.commands,
 		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door("downlink").Position(cursor) },
@@ -40,6 +45,15 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 		},
 	})
 	return err
+}
+
+// mqttRetained passes calls to the MQTT input, which is opened after the downlinks.
+type mqttRetained struct{ *devices }
+
+func (r mqttRetained) Retain(m *message.Message) { r.mqtt.Retain(m) }
+
+func (r mqttRetained) RetainedSince(name string, logOffset int64) bool {
+	return r.mqtt.RetainedSince(name, logOffset)
 }
 
 // openCommands opens the tracker, which asks the engine only after New has opened all parts.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -61,6 +62,7 @@ func (s *forwarding) laneOptions(o Options) lanes.Options {
 		Dir:      filepath.Join(o.Dir, "lanes"), FS: o.FS, Logger: o.Logger, DelayLevels: o.DelayLevels, Handover: o.Replication != nil,
 		Streams: s.streams, Policy: s.policy, GaveUp: s.streams.GaveUp, Letters: s.letters, Defer: s.letters.Defer,
 		Reject: s.letters.Reject, LeftoverSpace: s.letters.HasLeftoverSpace, Ledger: s.edge.Ledger, CopyAt: s.edge.CopyAt,
+		Age:      s.certainAge,
 		Accepted: func() int64 { return s.engine.Totals().Stored },
 		HasTopic: func(topic string) bool {
 			_, exists := s.engine.Topics().Get(topic)
@@ -71,6 +73,10 @@ func (s *forwarding) laneOptions(o Options) lanes.Options {
 			return r.Health, r.Remaining()
 		},
 	}
+}
+
+func (s *forwarding) certainAge(logOffset int64) time.Duration {
+	return s.streams.Age(logOffset).Certain
 }
 
 func (s *forwarding) policy(topic string) *streams.Policy { return s.streams.Of(topic).Policy() }

@@ -3,6 +3,7 @@ package sidecar
 import (
 	"slices"
 
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/spool"
@@ -24,6 +25,9 @@ func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 	routes.TakesCommands = func(upstream string) bool { return s.downlinks.TakesCommands(upstream) }
 	routes.Fetches = func(upstream string) bool {
 		return slices.ContainsFunc(s.downlinks.Status(), func(d downlink.Status) bool { return d.Upstream == upstream && d.State != downlink.Offline })
+	}
+	if o.MQTT.Listen != "" {
+		routes.Retained = func(yield func(*message.Message) bool) { s.devices.mqtt.OwnRetained(yield) }
 	}
 	s.lanes, err = lanes.New(routes, sp)
 	return err

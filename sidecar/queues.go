@@ -23,12 +23,16 @@ type queueCounts struct {
 	topics   *topics.Table
 	keys     *keyorder.Table
 	fallback int
+	bridged  func(topic string) bool // see Sidecar.isBridged
 }
 
 // upstream asks the upstreams that a topic would go to.
 func (q *queueCounts) upstream(ctx context.Context, topic string) (int, bool) {
 	if !lanes.Forwarded(topic) {
 		return 0, false
+	}
+	if q.bridged(topic) {
+		return 1, true
 	}
 	ctx, cancel := context.WithTimeout(ctx, upstreamPatience)
 	defer cancel()

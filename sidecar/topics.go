@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
 	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
@@ -39,6 +40,7 @@ func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
 		fsys = segment.OS()
 	}
 	k.log, k.counts.fallback, k.counts.topics = o.Logger, o.DefaultQueues, s.engine.Topics()
+	k.counts.bridged = s.isBridged
 	var suspended func() error
 	if o.Replication != nil {
 		suspended = sp.Suspended
@@ -63,6 +65,15 @@ func (s *Sidecar) ordersByOrigin(topic string) bool {
 	features := *s.features.Load()
 	return s.streams.Of(topic).Policy().OrderingKey == message.PropertyShardingKey &&
 		slices.ContainsFunc(s.lanes.Readers(topic), func(upstream string) bool { return features[upstream].Replays })
+}
+
+// isBridged reports whether a topic leads from the MQTT input to an MQTT server, and its stream names no ordering key of
+// its own. Only a single queue keeps both the order of each client and that of each MQTT topic.
+func (s *Sidecar) isBridged(topic string) bool {
+	features := *s.features.Load()
+	return s.devices.mqtt != nil && slices.ContainsFunc(s.settings.Load().MQTT.Routes, func(r mqtt.Route) bool { return r.Topic == topic }) &&
+		s.streams.Of(topic).Policy().OrderingKey == message.PropertyShardingKey &&
+		slices.ContainsFunc(s.lanes.Readers(topic), func(upstream string) bool { return features[upstream].MQTT })
 }
 
 // requestQueue is the engine's broker.Options.RequestQueue.

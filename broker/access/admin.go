@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
@@ -309,6 +310,9 @@ func userOf(req *protocol.Command) (string, protocol.UserInfo, error) {
 	}
 	if err := checkUserName(h.Username); err != nil {
 		return "", info, refusal(err)
+	}
+	if passwd.IsHash(info.Password) {
+		return "", info, protocol.Errorf(protocol.InvalidParameter, "want a password, not its hash; the MQTT input takes hashes from its password_file")
 	}
 	return h.Username, info, nil
 }

@@ -33,6 +33,20 @@ func (c *Control) SignIn(l Login, from netip.Addr) (err *protocol.Error) {
 	return err
 }
 
+// Admit is SignIn for a client whose password the caller has checked against a hash.
+func (c *Control) Admit(name string, from netip.Addr) *protocol.Error {
+	if !c.Authenticates() {
+		return nil
+	}
+	g := c.guardOf(name, from)
+	if g.user != g.of.nobody && !g.user.disabled {
+		return nil
+	}
+	err := errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "the password of %.64q is right, but that user is disabled or has not been created", name)
+	c.refused(g, err)
+	return err
+}
+
 // Passwords returns those with which a user's clients may sign. There are always two, so that checking them takes as
 // long for a user that does not exist; a missing one is "".
 func (c *Control) Passwords(name string) []string {

@@ -28,3 +28,9 @@ func (c *Control) MayReadAll(user string, from netip.Addr) bool {
 	book := &g.user.rules
 	return readsUnnamed("") && !slices.ContainsFunc(book.custom.rules, deniesSome) && !slices.ContainsFunc(book.fallback.rules, deniesSome)
 }
+
+// HasReadRight reports whether a user who has passed SignIn may read the messages of a topic. It logs nothing.
+func (c *Control) HasReadRight(user string, from netip.Addr, topic string) bool {
+	g := c.guardOf(user, from)
+	return !g.of.Authentication || !g.of.Authorization || g.user.super || g.may(rights.Topic, []byte(topic), reading)
+}

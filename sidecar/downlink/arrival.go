@@ -134,7 +134,7 @@ func (l *link) sift(arrivals []fetch.Message, now fetch.Clock) (kept []fetch.Mes
 	for _, a := range arrivals {
 		ttl, age := l.TimeToLive(a.Properties), now.Since(a.Stored)
 		switch {
-		case a.Properties[upstream.PropertyEdge] == l.o.Edge, slices.Contains(strings.Split(a.Properties[PropertyVia], ","), l.o.Edge):
+		case !l.keepsTopics && (a.Properties[upstream.PropertyEdge] == l.o.Edge || identity.Path(a.Properties[PropertyVia]).Has(l.o.Edge)):
 			l.looped.Add(1)
 			l.skipped(&a, outcome.Missed)
 		case ttl > 0 && age >= ttl:
@@ -152,7 +152,7 @@ func (l *link) sift(arrivals []fetch.Message, now fetch.Clock) (kept []fetch.Mes
 // local makes the message to store. Properties that steer a broker are left out: the upstream
 // has acted on them, and here they would delay the message again or make it half a transaction.
 func (l *link) local(a *fetch.Message, left time.Duration, upstreamNow time.Time) ingest.Message {
-	m := ingest.Message{Body: a.Body, Flag: a.Flag, SysFlag: a.SysFlag, BornTimestamp: a.BornTimestamp, QueueKey: a.QueueKey}
+	m := ingest.Message{Body: a.Body, Flag: a.Flag, SysFlag: a.SysFlag, BornTimestamp: a.BornTimestamp, QueueKey: a.QueueKey, Local: a.Local}
 	if a.Position.Known() {
 		m.Mark = l.markOf(a.Source, a.Position)
 	}

@@ -44,6 +44,8 @@ type Options struct {
 	Expiry *expiry.Judge
 	// Commands (may be nil) follows the messages from the topic commands, whose states go to the upstream.
 	Commands *tracking.Tracker
+	// Retained is nil without an MQTT input.
+	Retained Retained
 
 	Dir        string // may hold the position files of an older release, which are only read
 	MaxMessage int    // bytes to which a body may decompress; default 4 MiB

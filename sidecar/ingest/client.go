@@ -36,11 +36,19 @@ func (d *Door) Authenticate(c Client) error {
 	if c.Trusted {
 		return nil
 	}
+	hash := r.hashes[c.User]
 	err := d.admitUser(r, c.User, func(password string) bool {
+		if hash != nil {
+			return hash.Matches(c.Password)
+		}
 		have, want := sha256.Sum256([]byte(c.Password)), sha256.Sum256([]byte(password))
 		return subtle.ConstantTimeCompare(have[:], want[:]) == 1
 	})
-	if err == nil && d.o.Access != nil {
+	switch {
+	case err != nil || d.o.Access == nil:
+	case hash != nil: // it takes the place of the password in the table of users
+		err = d.deny(d.o.Access.Admit(c.User, c.Addr.Addr()))
+	default:
 		err = d.deny(d.o.Access.SignIn(access.Login{Name: c.User, Password: c.Password}, c.Addr.Addr()))
 	}
 	if err != nil {
@@ -69,6 +77,11 @@ func (d *Door) MayRead(c Client, topic string) error {
 		d.o.OnRead(topic)
 	}
 	return err
+}
+
+// HasReadRight reports whether the access rules let a client's user read a topic. It checks no password, and causes no denial.
+func (d *Door) HasReadRight(c Client, topic string) bool {
+	return d.o.Access == nil || d.o.Access.HasReadRight(c.User, c.Addr.Addr(), topic)
 }
 
 // MayJoin is MaySend for reading as a member of a group.

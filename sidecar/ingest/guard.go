@@ -34,7 +34,7 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 		if name, _ := req.Fields.Get(signature.AccessKey); string(name) != g.client.User {
 			g.client.User = string(name)
 		}
-		if err := d.admitUser(r, g.client.User, func(password string) bool { return g.signedWith(password, req) }); err != nil {
+		if err := d.admitUser(r, g.client.User, func(password string) bool { return r.hashes[g.client.User] == nil && g.signedWith(password, req) }); err != nil {
 			g.client.User = "" // anybody can send one, of any length
 			return err
 		}

@@ -28,6 +28,8 @@ type Message struct {
 	// Encoded are further properties as message.AppendProperty writes them. They are the door's
 	// own and are not checked, so reserved names may be among them.
 	Encoded []byte
+	// Local keeps the message from being forwarded.
+	Local bool
 
 	Flag          int32
 	SysFlag       message.SysFlag // says how Body is compressed; other bits are dropped
@@ -96,6 +98,9 @@ func (m *Message) encode(buf []byte) []byte {
 		buf = message.AppendProperty(buf, message.PropertyTimerDelayMillis, strconv.FormatInt(millis, 10))
 	} else if !m.Due.IsZero() {
 		buf = message.AppendProperty(buf, message.PropertyTimerDeliverMillis, strconv.FormatInt(m.Due.UnixMilli(), 10))
+	}
+	if m.Local {
+		buf = message.AppendProperty(buf, propertyLocal, "true")
 	}
 	if m.WaitedLevel > 0 {
 		buf = message.AppendProperty(buf, duetime.PropertyLevel, strconv.Itoa(m.WaitedLevel))

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -35,8 +36,10 @@ type Rate struct{ Messages, Bytes int64 }
 
 // A User is one that a door lets in.
 type User struct {
-	Password string // "": the one in the table of users, under authentication
-	Rate     Rate   // what is not 0 takes the place of Limits.Client
+	// Password may be a hash that mosquitto_passwd has made, with which no request can be signed. "" means the one in the
+	// table of users, under authentication.
+	Password string
+	Rate     Rate // what is not 0 takes the place of Limits.Client
 }
 
 func (s DoorSettings) check() error {
@@ -48,6 +51,9 @@ func (s DoorSettings) check() error {
 		if name == "" || u.Rate.negative() {
 			return fmt.Errorf("user %q: want a name, and no negative rate", name)
 		}
+		if _, err := passwd.Parse(u.Password); passwd.IsHash(u.Password) && err != nil {
+			return fmt.Errorf("user %q: %w", name, err)
+		}
 	}
 	return nil
 }
@@ -57,12 +63,19 @@ func (r Rate) negative() bool { return r.Messages < 0 || r.Bytes < 0 }
 // rules are settings in force, with what has been used of their rates.
 type rules struct {
 	DoorSettings
-	meter meter
+	meter  meter
+	hashes map[string]*passwd.Hash // by user
 }
 
 // apply leaves a door alone whose settings are the same: a reload forgives no debts there.
 func (d *Door) apply(s DoorSettings) {
 	if old := d.rules.Load(); old == nil || !reflect.DeepEqual(old.DoorSettings, s) {
-		d.rules.Store(&rules{s, meter{began: time.Now(), clients: map[identity]*bucket{}}})
+		hashes := map[string]*passwd.Hash{}
+		for name, u := range s.Users {
+			if hash, err := passwd.Parse(u.Password); err == nil {
+				hashes[name] = hash
+			}
+		}
+		d.rules.Store(&rules{s, meter{began: time.Now(), clients: map[identity]*bucket{}}, hashes})
 	}
 }

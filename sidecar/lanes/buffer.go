@@ -24,6 +24,7 @@ const (
 	otherTrack
 	local
 	filtered
+	expired
 	superseded
 	held
 	parked

@@ -74,5 +74,5 @@ func (l *lane) rateLocked() float64 {
 
 func (c *Counts) add(d Counts) {
 	*c = Counts{c.Sent + d.Sent, c.Forwarded + d.Forwarded, c.Parked + d.Parked, c.Held + d.Held,
-		c.Filtered + d.Filtered, c.Superseded + d.Superseded, c.Failures + d.Failures}
+		c.Filtered + d.Filtered, c.Superseded + d.Superseded, c.Failures + d.Failures, c.Expired + d.Expired}
 }

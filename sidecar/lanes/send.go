@@ -280,6 +280,8 @@ func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message
 		return filtered, nil
 	case f.lane.set.o.Commands.Withholds(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)):
 		return filtered, nil
+	case t.sender.MQTT && f.lane.set.hasExpired(m):
+		return expired, nil
 	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keyOf(m.Properties), m.QueueOffset):
 		return superseded, nil
 	case f.probed.supersede(t.policy, m):

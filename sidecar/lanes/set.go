@@ -2,6 +2,7 @@ package lanes
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"path/filepath"
 	"sync"
@@ -69,6 +70,10 @@ type Options struct {
 	CopyAt func(logOffset int64) uint64
 	// Commands (may be nil) leaves out the commands whose own time to live is over. They count as filtered.
 	Commands *expiry.Judge
+	// Age returns how long a record has certainly been in the log. Without it, no Message Expiry Interval runs out.
+	Age func(logOffset int64) time.Duration
+	// Retained is mqtt.Door.OwnRetained, or nil without an MQTT input.
+	Retained iter.Seq[*message.Message]
 	// HasTopic (may be nil) is false for a topic that has been deleted, whose lanes the status leaves out.
 	HasTopic func(topic string) bool
 	// Fetches (may be nil) reports whether a downlink gets responses from an upstream.

@@ -251,6 +251,7 @@ func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts
 		t.refundSkipped(own, of[outgoing])
 	}
 	c.Forwarded, c.Filtered, c.Superseded, c.Held, c.Parked = of[outgoing], of[filtered], of[superseded], of[held], of[parked]
+	c.Expired = of[expired]
 	f.lane.count(t.entry.scheduler, c, own)
 	if f.owed != nil && gap.Count == 0 { // of the other track
 		f.advance(t.track, t.from+int64(len(t.fates)))

@@ -46,6 +46,7 @@ type Counts struct {
 	Filtered   int64 `json:"filtered"`   // not wanted by the rule's filter
 	Superseded int64 `json:"superseded"` // left out because a newer value went first
 	Failures   int64 `json:"failures"`   // attempts (not messages) that failed
+	Expired    int64 `json:"expired"`    // left out because their MQTT Message Expiry Interval was over
 }
 
 // A LaneStatus describes the lanes of one topic's queues to one upstream.

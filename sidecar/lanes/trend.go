@@ -117,7 +117,7 @@ func (l *lane) sample(forwarders []*forwarder) sample {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	out := l.counts.Forwarded + l.counts.Filtered + l.counts.Superseded + l.counts.Held + l.counts.Parked
+	out := l.counts.Forwarded + l.counts.Filtered + l.counts.Expired + l.counts.Superseded + l.counts.Held + l.counts.Parked
 	localOnly := l.settled - out
 	return sample{at: time.Now(), in: stored - localOnly, out: out}
 }

@@ -46,6 +46,32 @@ func (b *bridges) carries(topic string, properties []byte) bool {
 	return b.all[Bridge{topic, string(from)}]
 }
 
+// leadsTo reports whether a local topic has a bridge.
+func (b *bridges) leadsTo(topic string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_, bridged := b.positions[topic]
+	return bridged
+}
+
+// rightsTopic returns the local topic whose rights decide whether a client gets a message. For a topic with a bridge,
+// the right to the mapping of the MQTT topic is enough, so that each device can have its own commands. The mapping #
+// does not count, because it is the default.
+func (d *Door) rightsTopic(c ingest.Client, p *publication) string {
+	if d.o.Readable == nil || !d.bridges.leadsTo(p.Topic) {
+		return p.Topic
+	}
+	for _, r := range d.settings.Load().Routes {
+		if r.Filter != "#" && matches(r.Filter, p.Name) {
+			if d.o.Readable(c, r.Topic) {
+				return r.Topic
+			}
+			break
+		}
+	}
+	return p.Topic
+}
+
 // advance records the position of a feed, if its topic has a bridge.
 func (b *bridges) advance(topic string, at ingest.Position) {
 	b.mu.Lock()

@@ -125,7 +125,7 @@ func (c *connection) publish(arrivals []arrival) (queued bool) {
 		}
 		if a.retain && a.QoS > 0 {
 			mustSave = true
-			d.retained.set(&a.publication)
+			d.retained.set(&a.publication, c.session.id)
 		} else if a.retain {
 			d.retainIfRoom(&a.publication, c.session.id)
 		}

@@ -11,6 +11,6 @@
 // which packets wait for that, and what a crash leaves.
 //
 // Lock order: mqttstate's Atomically, the save of retained messages, their table, the groups of shared
-// subscriptions, an outbox, the session store. The session table and the subscription tree take no other
+// subscriptions, an outbox, the session store. The session table, the subscription tree and the bridges take no other
 // of these locks. No socket is written under any of them.
 package mqtt

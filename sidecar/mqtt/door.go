@@ -50,6 +50,10 @@ type Options struct {
 	Expiry *expiry.Judge
 	// Commands (may be nil) is told what subscribers do with those commands.
 	Commands *tracking.Tracker
+	// Age (may be nil) returns how long a record has been in the log, which a feed takes from its Message Expiry Interval.
+	Age func(logOffset int64) time.Duration
+	// Readable is ingest.Door.HasReadRight. If it is nil, only the right to a bridge's own topic counts for its messages.
+	Readable func(c ingest.Client, topic string) bool
 	// Reply is ingest.Door.Reply. If it is nil, replies are messages like any other.
 	Reply func(ctx context.Context, c ingest.Client, token string, reply ingest.Message) error
 

@@ -134,27 +134,19 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 	if !bridged && (f.Publish == "" || string(mark) == d.store.Mark()) {
 		return
 	}
-	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
-	p := publication{Topic: f.Topic, Payload: body, QoS: 1}
-	p.takeStored(m.Properties)
-	if bridged {
-		p.takeBridged(m.Properties)
-	}
-	if token := replyto.TokenOf(m.Properties); token != "" && p.Response == "" {
-		p.Response = replyPrefix + token
-	}
-	p.Command = newCommand(&d.o, tracking.StampOf(m.Properties), d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
-	if routes := d.settings.Load().Routes; !bridged && (!validName(p.Name) || topicOf(routes, p.Name) != f.Topic) {
-		if p.Name = f.nameFor(m.Properties); !f.mayUse(routes, p.Name) {
-			p.Name = ""
-		}
-	}
-	if err != nil || len(body) > d.o.MaxPacket || !validName(p.Name) {
+	p, ok := d.publicationOf(f, m, bridged)
+	if !ok {
 		d.drops.add(notDelivered, &p, "")
 		d.warn("message is over max_packet or gives no MQTT topic of its own mapping: not fed", "topic", f.Topic, "queue", m.QueueID, "offset", m.QueueOffset)
 		return
 	}
-	if p.retain {
+	if p.Lifetime > 0 && d.o.Age != nil {
+		p.Lifetime = uint32(mqttprops.Interval(p.Lifetime).After(d.o.Age(m.PhysicalOffset)))
+	}
+	if p.retain && !(bridged && d.RetainedSince(p.Name, m.PhysicalOffset)) { // a feed can be behind the clients
+		if !p.Fed {
+			d.retained.noteChange(p.Name, m.PhysicalOffset)
+		}
 		d.retainIfRoom(&p, "")
 	}
 	if p.retain && bridged { // before the position passes it
@@ -165,4 +157,25 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 			d.saveFeed(f, next)
 		}
 	})
+}
+
+// publicationOf returns a stored message as subscribers get it. ok is false if it is too large, or has no MQTT topic.
+func (d *Door) publicationOf(f Feed, m *message.Message, bridged bool) (p publication, ok bool) {
+	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
+	p = publication{Topic: f.Topic, Payload: body, QoS: 1}
+	p.takeStored(m.Properties)
+	_, p.Fed = message.Property(m.Properties, expiry.PropertyFrom)
+	if bridged {
+		p.takeBridged(m.Properties)
+	}
+	if token := replyto.TokenOf(m.Properties); token != "" && p.Response == "" {
+		p.Response = replyPrefix + token
+	}
+	p.Command = newCommand(&d.o, tracking.StampOf(m.Properties), d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
+	if routes := d.settings.Load().Routes; !bridged && (!validName(p.Name) || topicOf(routes, p.Name) != f.Topic) {
+		if p.Name, p.Fed = f.nameFor(m.Properties), true; !f.mayUse(routes, p.Name) {
+			p.Name = ""
+		}
+	}
+	return p, err == nil && len(body) <= d.o.MaxPacket && validName(p.Name)
 }

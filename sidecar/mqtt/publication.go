@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/eclipse/paho.golang/packets"
 
@@ -34,6 +35,11 @@ type publication struct {
 	Format      byte           `json:"format,omitempty"`
 	QoS         byte           `json:"qos"`
 	Command     *command       `json:"command,omitempty"`
+
+	// Of a retained one.
+	Client    string `json:"client,omitempty"`    // its publisher
+	Published int64  `json:"published,omitempty"` // in Unix milliseconds
+	Fed       bool   `json:"fed,omitempty"`       // it is not the site's own: an upstream has sent it, or a feed has named it
 
 	retain, will bool
 	saved        *mqttstate.Message // see savedForm
@@ -98,7 +104,7 @@ func (p *publication) remainingLifetime() uint32 {
 }
 
 func (p *publication) expired() bool {
-	return p.Lifetime > 0 && time.Until(p.Expires) <= 0 || p.Command.expired()
+	return p.Command.expired() || p.Lifetime > 0 && time.Until(p.Expires) <= 0
 }
 
 // size is about the bytes that a clone takes.
@@ -122,22 +128,29 @@ func (p *publication) clone() *publication {
 
 // appendStored appends the properties that the stored message has.
 func (p *publication) appendStored(props []ingest.Property, client, door string) []ingest.Property {
-	first := len(props)
-	for _, u := range p.User {
-		if !free(u.Key) {
+	user := make([]mqttprops.Pair, len(p.User))
+	for i, u := range p.User {
+		if u.Key == "" || !free(u.Key) {
 			u.Key = mqttprops.User + u.Key
 		}
-		if i := slices.IndexFunc(props[first:], func(p ingest.Property) bool { return p.Name == u.Key }); i >= 0 {
-			props[first+i].Value += "," + u.Val // MQTT lets a name repeat, RocketMQ does not
-		} else {
-			props = append(props, ingest.Property{Name: u.Key, Value: u.Val})
-		}
+		user[i] = mqttprops.Pair{Key: u.Key, Value: u.Val}
+	}
+	folded, layout, format := mqttprops.Fold(user), "", ""
+	for _, u := range folded {
+		props = append(props, ingest.Property{Name: u.Key, Value: u.Value})
+	}
+	if len(folded) < len(user) {
+		layout = mqttprops.LayoutOf(user)
+	}
+	if p.Format != 0 {
+		format = "1"
 	}
 	for _, own := range [...][2]string{
 		{mqttprops.Topic, p.Name}, {mqttprops.Client, client}, {mqttprops.Door, door}, {mqttprops.EdgeNode, sparkplugNode(p.Name)},
 		{mqttprops.Retain, flag(p.retain)}, {mqttprops.Will, flag(p.will)}, {mqttprops.Empty, flag(len(p.Payload) == 0)},
 		{mqttprops.ContentType, p.ContentType}, {mqttprops.Response, p.Response},
 		{mqttprops.Correlation, base64.StdEncoding.EncodeToString(p.Correlation)},
+		{mqttprops.Layout, layout}, {mqttprops.Format, format}, {mqttprops.Expiry, mqttprops.Interval(p.Lifetime).String()},
 	} {
 		if own[1] != "" {
 			props = append(props, ingest.Property{Name: own[0], Value: own[1]})
@@ -176,13 +189,15 @@ func sparkplugNode(name string) string {
 
 // takeStored is the way back, for the properties of a message from another door.
 func (p *publication) takeStored(props []byte) {
-	var f mqttprops.Fields
-	message.EachProperty(props, func(n, v []byte) bool {
-		if name, value := string(n), string(v); !f.Set(name, value) && (free(name) || strings.HasPrefix(name, mqttprops.User)) {
-			p.User = append(p.User, userProperty{Key: strings.TrimPrefix(name, mqttprops.User), Val: value})
-		}
-		return true
-	})
+	f, stored := mqttprops.Read(props)
+	listed, others := mqttprops.Unfold(stored, f.Layout)
+	others = slices.DeleteFunc(others, func(u mqttprops.Pair) bool { return !free(u.Key) && !strings.HasPrefix(u.Key, mqttprops.User) })
+	for _, u := range append(listed, others...) {
+		p.User = append(p.User, userProperty{Key: strings.TrimPrefix(u.Key, mqttprops.User), Val: u.Value})
+	}
+	if p.Lifetime = uint32(f.Expiry); f.UTF8 && utf8.Valid(p.Payload) {
+		p.Format = 1
+	}
 	p.Name, p.Payload, p.retain = f.Topic, f.Payload(p.Payload), f.Retain
 	p.ContentType, p.Response, p.Correlation = f.ContentType, f.Response, f.Correlation
 }

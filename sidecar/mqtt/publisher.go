@@ -57,6 +57,9 @@ func (p *publisher) put(ctx context.Context, topic string, b *topicBatch) {
 			if a.stored, a.err = err == nil, err; a.stored && stored[i].Level < stored[i].Wanted {
 				a.awaits = &upstreamWait{topic, stored[i]}
 			}
+			if a.stored && a.retain {
+				p.door.retained.noteChange(a.Name, stored[i].PhysicalOffset)
+			}
 			stop = stop || a.blocked() || a.fatal(p.version)
 		}
 		done += n

@@ -21,6 +21,7 @@ const saveAfter = 30 * time.Second
 // retainedFile is the form of the file, and of a change to it.
 type retainedFile struct {
 	Retained map[string]*publication `json:"retained"`
+	Changes  map[string]*int64       `json:"changes,omitempty"` // see changeTable
 }
 
 // retained has the last retained message of each MQTT topic. A power cut leaves the table as of
@@ -34,12 +35,13 @@ type retained struct {
 	mu      sync.Mutex
 	byName  map[string]*publication
 	unsaved map[string]*publication // nil: removed
+	changes changeTable
 	bytes   int
 	swept   time.Time
 }
 
 func loadRetained(fsys segment.FS, dir string, limit int, log *slog.Logger) (*retained, error) {
-	r := &retained{limit: limit, byName: map[string]*publication{}, unsaved: map[string]*publication{}}
+	r := &retained{limit: limit, byName: map[string]*publication{}, unsaved: map[string]*publication{}, changes: newChangeTable(nil)}
 	r.saver = state.NewSaver(state.SaverOptions{
 		Save: r.write, Delay: saveAfter, Retry: saveAfter,
 		Logger: log, Subject: "retained MQTT messages", Effect: "keeping them in memory",
@@ -57,6 +59,7 @@ func loadRetained(fsys segment.FS, dir string, limit int, log *slog.Logger) (*re
 	if saved == nil {
 		return r, nil
 	}
+	r.changes = newChangeTable(saved.Changes)
 	for name, p := range saved.Retained {
 		if p == nil {
 			continue
@@ -107,8 +110,9 @@ func (r *retained) fits(p *publication, coming int) (adds int, ok bool) {
 }
 
 // set retains a copy of p; without a payload it removes what is retained under its name.
-func (r *retained) set(p *publication) {
+func (r *retained) set(p *publication, client string) {
 	kept := p.clone()
+	kept.Client, kept.Published = client, time.Now().UnixMilli()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(p.Payload) > 0 {
@@ -156,22 +160,23 @@ func (r *retained) each(filter string, f func(*publication)) {
 // write is the saver's function.
 func (r *retained) write() error {
 	r.mu.Lock()
-	change := r.unsaved
-	r.unsaved = map[string]*publication{}
+	change := retainedFile{r.unsaved, r.changes.unsaved}
+	r.unsaved, r.changes.unsaved = map[string]*publication{}, map[string]*int64{}
 	r.mu.Unlock()
-	if len(change) == 0 {
+	if len(change.Retained)+len(change.Changes) == 0 {
 		return nil
 	}
-	err := r.file.Save(&retainedFile{change}, func() *retainedFile {
+	err := r.file.Save(&change, func() *retainedFile {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return &retainedFile{maps.Clone(r.byName)}
+		return &retainedFile{maps.Clone(r.byName), maps.Clone(r.changes.offsets)}
 	})
 	if err != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		maps.Copy(change, r.unsaved)
-		r.unsaved = change
+		maps.Copy(change.Retained, r.unsaved)
+		maps.Copy(change.Changes, r.changes.unsaved)
+		r.unsaved, r.changes.unsaved = change.Retained, change.Changes
 	}
 	return err
 }
@@ -180,7 +185,7 @@ func (r *retained) write() error {
 func (r *retained) pressing() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.unsaved) > len(r.byName)+1024
+	return len(r.unsaved) > len(r.byName)+1024 || len(r.changes.unsaved) > 2*maxChanges
 }
 
 // retainIfRoom is for messages whose sender cannot be told no. Without room the older message
@@ -191,7 +196,7 @@ func (d *Door) retainIfRoom(p *publication, client string) {
 		d.warn(errRetainedFull.text, "topic", p.Name)
 		p = &publication{Name: p.Name}
 	}
-	if d.retained.set(p); d.retained.pressing() {
+	if d.retained.set(p, client); d.retained.pressing() {
 		d.saveRetained()
 	}
 }

@@ -126,7 +126,7 @@ func (t *groups) offer(g *group, p *publication) (saved bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	wanted := slices.ContainsFunc(g.members, func(sub *subscription) bool {
-		may, connected := t.door.mayRead(sub.session, p.Topic)
+		may, connected := t.door.mayRead(sub.session, p)
 		return may && (connected || min(p.QoS, sub.qos) > 0)
 	})
 	if !wanted {
@@ -206,7 +206,7 @@ func (t *groups) lendLocked(m *sharedMessage) bool {
 		}
 		d := delivery{publication: m.publication, shared: m}
 		d.apply(sub)
-		if may, _ := t.door.mayRead(sub.session, m.Topic); may && sub.session.outbox.borrow(d) {
+		if may, _ := t.door.mayRead(sub.session, m.publication); may && sub.session.outbox.borrow(d) {
 			return true
 		}
 	}

@@ -95,7 +95,7 @@ func TestDisallowedCodePointsThatAnOlderReleaseSavedReachNoSubscriber(t *testing
 			{Name: "t\uffff", Topic: "mqtt", Payload: []byte("no")},
 			{Name: "t", Topic: "mqtt", Payload: []byte("a"), ContentType: "\t", Response: "\x1b", User: []userProperty{{"bad", "\n"}, {"good", "v"}}},
 		} {
-			s.door.retained.set(p)
+			s.door.retained.set(p, "")
 			saved.Enqueue(mqttstate.Delivery{Message: p.savedForm(), QoS: 1})
 		}
 		saved.SetWill(&mqttstate.Will{Message: &mqttstate.Message{Name: "w\uffff", Topic: "mqtt", Payload: []byte("no")}, Retain: true})

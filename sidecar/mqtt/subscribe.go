@@ -48,7 +48,7 @@ func (c *connection) subscribe(options packets.SubOptions, id uint32) reason {
 	wanted := options.RetainHandling == packets.RetainSendOnSubscribe || options.RetainHandling == packets.RetainSendOnSubscribeIfNew && isNew
 	if wanted && !sub.shared() {
 		d.retained.each(sub.filter, func(p *publication) {
-			if may, _ := d.mayRead(s, p.Topic); may {
+			if may, _ := d.mayRead(s, p); may {
 				m := delivery{publication: p, retained: true}
 				m.apply(sub)
 				d.offer(s, m)

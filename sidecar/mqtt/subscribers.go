@@ -36,7 +36,7 @@ func (d *Door) fanOut(p *publication, origin string) (saved bool) {
 		}
 	}
 	for s, m := range direct {
-		if may, _ := d.mayRead(s, p.Topic); may {
+		if may, _ := d.mayRead(s, p); may {
 			saved = d.offer(s, m) || saved
 		}
 	}
@@ -56,11 +56,12 @@ func (d *Door) offer(s *session, m delivery) (saved bool) {
 	return saved
 }
 
-// mayRead reports whether messages of a local topic may be queued for a session. The session of an
+// mayRead reports whether a message may be queued for a session. The session of an
 // absent client has no password, so its queue is checked again by dropUnreadable. A client whose
 // credentials are no longer valid is disconnected, and counts as absent.
-func (d *Door) mayRead(s *session, topic string) (may, connected bool) {
+func (d *Door) mayRead(s *session, p *publication) (may, connected bool) {
 	client, conn := s.outbox.subscriber()
+	topic := d.rightsTopic(client, p)
 	if topic == "" {
 		return true, conn != nil
 	}
@@ -78,11 +79,14 @@ func (d *Door) mayRead(s *session, topic string) (may, connected bool) {
 func (c *connection) checkReadable(batch []delivery) error {
 	checked := ""
 	for i := range batch {
-		if d := &batch[i]; !d.released && d.Topic != checked && d.Topic != "" {
-			if err := c.door.o.Ingest.MayRead(c.client, d.Topic); err != nil {
+		if batch[i].released {
+			continue
+		}
+		if topic := c.door.rightsTopic(c.client, batch[i].publication); topic != checked && topic != "" {
+			if err := c.door.o.Ingest.MayRead(c.client, topic); err != nil {
 				return reason{codeNotAuthorized, err.Error()}
 			}
-			checked = d.Topic
+			checked = topic
 		}
 	}
 	return nil
@@ -92,12 +96,13 @@ func (c *connection) checkReadable(batch []delivery) error {
 func (c *connection) dropUnreadable() {
 	readable := map[string]bool{"": true}
 	c.session.outbox.removeIf(func(p *delivery) bool {
-		if _, checked := readable[p.Topic]; !checked {
-			readable[p.Topic] = c.door.o.Ingest.MayRead(c.client, p.Topic) == nil
+		topic := c.door.rightsTopic(c.client, p.publication)
+		if _, checked := readable[topic]; !checked {
+			readable[topic] = c.door.o.Ingest.MayRead(c.client, topic) == nil
 		}
-		if !readable[p.Topic] {
+		if !readable[topic] {
 			c.door.drops.add(notDelivered, p.publication, c.session.id)
 		}
-		return !readable[p.Topic]
+		return !readable[topic]
 	})
 }

@@ -112,13 +112,16 @@ func (v *View) backlog(r *Report) {
 }
 
 func (v *View) upstreams(r *Report) {
-	var rows, limits [][]any
+	var rows, limits, expired [][]any
 	for _, u := range r.Upstreams {
 		last := "-"
 		if !u.LastAccepted.IsZero() {
 			last = Span(r.Time.Sub(u.LastAccepted)) + " ago"
 		}
 		rows = append(rows, []any{u.Name, u.State, u.Backlog, units.Number(u.Inflow), units.Number(u.Rate), estimate(u.Drain), u.Forwarded, last})
+		if u.Expired > 0 {
+			expired = append(expired, []any{u.Name, u.Expired})
+		}
 		if u.RateLimit > 0 || u.DailyBudget > 0 || u.Linger > 0 {
 			rate := "-"
 			if u.RateLimit > 0 {
@@ -129,6 +132,7 @@ func (v *View) upstreams(r *Report) {
 	}
 	v.table("UPSTREAM,STATE,BACKLOG,IN/S,OUT/S,DRAIN,FORWARDED,LAST ACK", rows)
 	v.table("UPSTREAM,PROFILE,RATE LIMIT,SENT TODAY,LINGER", limits)
+	v.table("UPSTREAM,EXPIRED", expired)
 }
 
 // lanes lists those first that do worst.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/net/listen"
+	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
@@ -24,6 +25,8 @@ type input struct {
 	unix   configs.UnixSocket
 	tls    configs.TLS
 
+	passwordFile string
+
 	configure func(*Node, *sidecar.Options, *configs.Doors, *tls.Config)
 	port      func(*sidecar.Sidecar, listen.Network) string // returns the bound TCP or UDP address
 }
@@ -35,7 +38,7 @@ func inputsOf(d *configs.Doors) []input {
 	return []input{
 		{name: "rocketmq", limits: d.RocketMQ.Limits, users: d.RocketMQ.Users, unix: d.RocketMQ.Unix, tls: d.RocketMQ.TLS, configure: configureRocketMQ, port: rocketMQPort},
 		{name: "http", limits: d.HTTP.Limits, users: d.HTTP.Users, unix: d.HTTP.Unix, tls: d.HTTP.TLS, configure: configureHTTP, port: httpPort},
-		{name: "mqtt", limits: d.MQTT.Limits, users: d.MQTT.Users, tls: d.MQTT.TLS, configure: configureMQTT, port: mqttPort},
+		{name: "mqtt", limits: d.MQTT.Limits, users: d.MQTT.Users, passwordFile: d.MQTT.PasswordFile, tls: d.MQTT.TLS, configure: configureMQTT, port: mqttPort},
 		{name: "syslog", limits: d.Syslog.Limits, tls: d.Syslog.TLS, configure: configureSyslog, port: syslogPort},
 		{name: "tail", limits: d.Tail.Limits, configure: configureTail},
 	}
@@ -73,6 +76,11 @@ func ingestSettings(c *configs.Config) (_ ingest.Settings, err error) {
 		if in.name == "http" {
 			settings.RelayTopic = c.Sidecar.Doors.HTTP.RelayTopic
 		}
+		if in.passwordFile != "" {
+			if err := addHashedUsers(settings.Users, in.passwordFile); err != nil {
+				return nil, fmt.Errorf("%s.password_file: %w", in.section(), err)
+			}
+		}
 		settings.Peers, err = sockets.NewCircle(in.unix.Users, in.unix.Groups)
 		if err != nil {
 			return nil, fmt.Errorf("%s.unix: %w", in.section(), err)
@@ -91,6 +99,21 @@ func inputSettings(l configs.Limits, users []configs.DoorUser) ingest.DoorSettin
 		s.Users[u.User] = ingest.User{Password: u.Password, Rate: ingest.Rate{Messages: u.Messages, Bytes: int64(u.Bytes)}}
 	}
 	return s
+}
+
+// addHashedUsers adds the users of a password file. One that is listed without a password keeps its rates.
+func addHashedUsers(users map[string]ingest.User, path string) error {
+	hashes, err := passwd.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	for name, hash := range hashes {
+		if users[name].Password != "" {
+			return fmt.Errorf("user %q has a password in %s, and another in users", name, path)
+		}
+		users[name] = ingest.User{Password: hash, Rate: users[name].Rate}
+	}
+	return nil
 }
 
 func unixSocket(s configs.UnixSocket) sidecar.UnixSocket {

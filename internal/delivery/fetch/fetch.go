@@ -56,7 +56,8 @@ type Subscription struct {
 	FromEnrollment                      bool
 	Upstream                            string
 
-	// KeepsTopics is set by Prepare if local MQTT subscribers get each message under its own MQTT topic.
+	// KeepsTopics is set by Prepare if local MQTT subscribers get each message under its own MQTT topic. The driver then
+	// decides which messages are this edge's own.
 	KeepsTopics bool
 	// Pattern is set to From by Prepare if each matching topic is stored under its own name. Topics.Add keeps it.
 	Pattern string
@@ -120,6 +121,12 @@ type Downlink interface {
 	ReportRepeats(cause Cause, messages int64)
 	// CountLooped counts messages that the driver has recognized as this edge's own.
 	CountLooped(messages int64)
+	// Retain makes a message the local retained value of its MQTT topic, without storing or delivering it. logOffset
+	// stands for its place in the log.
+	Retain(m Message, logOffset int64)
+	// RetainedSince reports whether the site itself has set or cleared the retained value of a local MQTT topic, with a
+	// message at or after a log offset.
+	RetainedSince(name string, logOffset int64) bool
 
 	Checkpoints
 	// NewTopics returns an empty set for the topics that match Subscription.Pattern.
@@ -167,6 +174,7 @@ type Message struct {
 	ID, OrderingKey string
 	QueueKey        string        // selects the local queue instead of any ordering key
 	ReplyTo         ReturnAddress // zero unless it is a request
+	Local           bool          // it may have been here before, so it is never forwarded
 
 	Place  string    // where an operator finds it upstream
 	Stored time.Time // there, by the upstream's clock
@@ -207,4 +215,6 @@ const (
 const (
 	Redelivered Cause = "redelivered" // the server lacked their acknowledgements
 	Echoed      Cause = "echoed"      // they may be messages that this edge has published
+	Returned    Cause = "returned"    // their properties name this edge
+	Replayed    Cause = "replayed"    // they are retained, and the session may have had them
 )

@@ -71,6 +71,7 @@ type Ledger struct {
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
+	local        atomic.Pointer[Local]
 	handovers    atomic.Uint64 // calls of Inherit, which brings positions that no sender has checked
 	servedBy     atomic.Uint64 // id of the Core that has delivered the last message
 	forkedAt     atomic.Int64  // the latest Note.ForkedAt

@@ -47,6 +47,9 @@ type Features struct {
 	UseLedger func(*Ledger)
 	// Replays means that the upstream is an HTTP server other than a sidecar, and so the end of a relayed request's way.
 	Replays bool
+	// MQTT means that the upstream is an MQTT server. It gets no message whose Message Expiry Interval is over, and its
+	// subscribers expect a client's messages in order across MQTT topics.
+	MQTT bool
 	// UseSecret replaces the password or token for later logins. It does not block, and no batch in flight fails.
 	UseSecret func(secret string)
 	// Link carries all connections to the upstream, those of downlinks too.

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // The properties of a stored message that came by MQTT.
@@ -23,6 +24,9 @@ const (
 	ContentType = "MQTT_CONTENT_TYPE"
 	Response    = "MQTT_RESPONSE_TOPIC"
 	Correlation = "MQTT_CORRELATION"
+	Format      = "MQTT_FORMAT" // "1" if the Payload Format Indicator says UTF-8
+	Expiry      = "MQTT_EXPIRY" // see Interval
+	Layout      = "MQTT_LAYOUT" // see LayoutOf
 	EdgeNode    = "MQTT_SPARKPLUG_NODE"
 	Door        = "MQTT_DOOR"
 	User        = "MQTT_USER_" // before a user property's name that is reserved
@@ -35,12 +39,25 @@ var EmptyBody = []byte{0}
 type Fields struct {
 	Topic, ContentType, Response string
 	Correlation                  []byte
-	Retain                       bool
+	Layout                       string
+	Expiry                       Interval
+	Retain, UTF8                 bool
 	empty                        bool
 }
 
-// Set reads a property, and reports whether it holds one of the fields.
-func (f *Fields) Set(name, value string) bool {
+// Read returns the fields among the properties of a stored message, and its other properties.
+func Read(properties []byte) (f Fields, others []Pair) {
+	message.EachProperty(properties, func(n, v []byte) bool {
+		if name, value := string(n), string(v); !f.set(name, value) {
+			others = append(others, Pair{name, value})
+		}
+		return true
+	})
+	return f, others
+}
+
+// set reads a property, and reports whether it holds one of the fields.
+func (f *Fields) set(name, value string) bool {
 	switch name {
 	case Topic:
 		f.Topic = value
@@ -52,6 +69,12 @@ func (f *Fields) Set(name, value string) bool {
 		f.ContentType = value
 	case Response:
 		f.Response = value
+	case Format:
+		f.UTF8 = value == "1"
+	case Expiry:
+		f.Expiry = parseInterval(value)
+	case Layout:
+		f.Layout = value
 	case Correlation:
 		f.Correlation, _ = base64.StdEncoding.DecodeString(value)
 	default:

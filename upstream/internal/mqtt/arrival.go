@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"strconv"
 	"strings"
@@ -47,6 +46,7 @@ type arrival struct {
 	at             time.Time
 	afterQuiet     bool // the server had nothing queued before it
 	afterSubscribe bool // it may be a retained message that a SUBSCRIBE has asked for
+	queued         bool // it came before the connection's first SUBSCRIBE
 }
 
 // size returns about the bytes that it takes in memory.
@@ -141,12 +141,16 @@ func (r *fieldReader) varint() (n int) {
 // response topic into a local one.
 func (a *arrival) message(name string, retain bool, replyTopic func(string) string) fetch.Message {
 	p, props := a.properties, map[string]string{mqttprops.QoS: strconv.Itoa(int(a.qos))}
-	for _, u := range p.User {
-		if key := storedName(u.Key); props[key] != "" {
-			props[key] += "," + u.Value
-		} else {
-			props[key] = u.Value
-		}
+	user := make([]mqttprops.Pair, len(p.User))
+	for i, u := range p.User {
+		user[i] = mqttprops.Pair{Key: storedName(u.Key), Value: u.Value}
+	}
+	for _, u := range mqttprops.Fold(user) {
+		props[u.Key] = u.Value
+	}
+	props[mqttprops.Layout] = mqttprops.LayoutOf(user)
+	if p.PayloadFormat != nil && *p.PayloadFormat == 1 {
+		props[mqttprops.Format] = "1"
 	}
 	props[mqttprops.Topic], props[mqttprops.ContentType] = name, p.ContentType
 	props[mqttprops.Correlation] = base64.StdEncoding.EncodeToString(p.CorrelationData)
@@ -154,7 +158,8 @@ func (a *arrival) message(name string, retain bool, replyTopic func(string) stri
 		props[mqttprops.Response] = replyTopic(p.ResponseTopic)
 	}
 	if p.MessageExpiry != nil { // the server has deducted the time for which the message has waited
-		props[outcome.PropertyTTL] = fmt.Sprintf("%ds", max(*p.MessageExpiry, 1))
+		left := mqttprops.Interval(max(*p.MessageExpiry, 1)).String()
+		props[mqttprops.Expiry], props[outcome.PropertyTTL] = left, left+"s"
 	}
 	if retain {
 		props[mqttprops.Retain] = "true"
@@ -166,6 +171,21 @@ func (a *arrival) message(name string, retain bool, replyTopic func(string) stri
 	return m
 }
 
+// userProperty returns the first value of a user property, or "".
+func (a *arrival) userProperty(name string) string {
+	for _, u := range a.properties.User {
+		if u.Key == name {
+			return u.Value
+		}
+	}
+	return ""
+}
+
+// names reports whether the user properties say that an edge has sent or fetched the message. They may be copies.
+func (a *arrival) names(edge string) bool {
+	return a.userProperty(forward.PropertyEdge) == edge || identity.Path(a.userProperty(identity.PropertyVia)).Has(edge)
+}
+
 // storedName returns the property that keeps a user property. Those with which sidecars describe a message keep their
 // meaning, and other reserved names get a prefix.
 func storedName(name string) string {
@@ -173,7 +193,7 @@ func storedName(name string) string {
 	case message.PropertyUniqueKey, message.PropertyKeys, message.PropertyTags, forward.PropertyEdge, origin.Property, identity.PropertyVia, outcome.PropertyTTL:
 		return name
 	}
-	if message.IsSystemProperty(name) || name == message.PropertyInnerNum || strings.HasPrefix(name, "SLUICE_") || strings.HasPrefix(name, mqttprops.Prefix) {
+	if name == "" || message.IsSystemProperty(name) || name == message.PropertyInnerNum || strings.HasPrefix(name, "SLUICE_") || strings.HasPrefix(name, mqttprops.Prefix) {
 		return mqttprops.User + name
 	}
 	return name

@@ -31,24 +31,25 @@ type failingCall struct {
 	err      error
 }
 
-// attempt sends a request with callID, and returns nil if the server accepts it. A request that has ended two connections
-// in a row is left out for a while, so that forwarding goes on. name says what the request is, in errors.
-func (d *Driver) attempt(c *connection, name string, response byte, request []byte) error {
+// attempt sends a request with callID, and returns the code with which the server accepts it. A request that has ended two
+// connections in a row is left out for a while, so that forwarding goes on. name says what the request is, in errors.
+func (d *Driver) attempt(c *connection, name string, response byte, request []byte) (reasonCode, error) {
 	var failing failingCall
 	d.locked(func() { failing = d.failingCalls[name] })
 	if time.Now().Before(failing.retryAt) {
-		return failing.err
+		return 0, failing.err
 	}
 	if err := c.failure(); err != nil {
-		return err
+		return 0, err
 	}
 	body, err := c.call(response, request)
 	if err == nil {
 		d.locked(func() { delete(d.failingCalls, name) })
-		if r := decodeResult(c.version, response, body); r.code >= codeFailure {
-			return fmt.Errorf("the server denies %s: %s", name, r)
+		r := decodeResult(c.version, response, body)
+		if r.code >= codeFailure {
+			return 0, fmt.Errorf("the server denies %s: %s", name, r)
 		}
-		return nil
+		return r.code, nil
 	}
 	failing.failures++
 	if failing.failures > 1 {
@@ -56,7 +57,7 @@ func (d *Driver) attempt(c *connection, name string, response byte, request []by
 		failing.err = fmt.Errorf("the connection ends at %s, so the server denies it, or another client has the same client id: %v", name, err) //nolint:errorlint // it is over
 	}
 	d.locked(func() { d.failingCalls[name] = failing })
-	return cmp.Or(failing.err, err)
+	return 0, cmp.Or(failing.err, err)
 }
 
 // call returns what follows the packet id in the response to a request. The connection's timeout bounds the wait.

@@ -43,8 +43,10 @@ type connection struct {
 	socket   net.Conn // below TLS, where Close does not block
 	stream   io.ReadWriter
 	in       *bufio.Reader
-	session  *session // nil if the session is clean
+	session  *session // nil without downlinks
 	maxID    uint16   // the highest packet id of a message
+	// backlogStart is forward.Local's as the connection began. The server had no later message of the site for certain.
+	backlogStart int64
 
 	inPublish bool // the reader is within a PUBLISH
 
@@ -77,6 +79,7 @@ type flight struct {
 	topic    string
 	stored   int64 // see publication
 	echo     digest
+	value    digest // 0 unless it sets or clears the retained value
 	aliased  bool
 	retain   bool
 	dropped  bool // nobody subscribes to it, and it is not retained
@@ -195,8 +198,11 @@ func (c *connection) publishLocked(p *publication, r *request, slot int) bool {
 	c.flights = append(c.flights, flight{
 		request: r, slot: slot, size: sent.size(), topic: p.topic, stored: p.stored, echo: p.echo, aliased: sent.alias != 0, retain: p.retain, id: id,
 	})
+	if !p.superseded {
+		c.flights[len(c.flights)-1].value = p.value
+	}
 	if p.echo != 0 {
-		c.session.state.echoes.expect(p.echo)
+		c.session.state.echoes.expect(p.echo, c.version == mqtt311)
 	}
 	r.sentLocked(slot)
 	r.d.CountWire(sent.size())

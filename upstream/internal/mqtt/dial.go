@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// Some servers reject MQTT 5 by closing the connection, as a broken link does. That is believed after silentRounds
-	// rounds in which 3.1.1 was accepted and 5 was not, and for one connection of at most silentLifetime.
+	// Some servers reject MQTT 5 by closing the connection or by silence, as a broken link does. That is believed after
+	// silentRounds rounds in a row in which 3.1.1 was accepted and 5 was not, and for one connection of at most silentLifetime.
 	silentRounds   = 3
 	silentLifetime = time.Hour
 	// connectIntervalAWS is the least time that AWS IoT allows between two CONNECTs of a client id.
@@ -39,8 +39,8 @@ type server struct {
 	link.Server
 	tls *tls.Config // nil without TLS
 
-	accepted5 bool // it has accepted MQTT 5, so a closed connection is no rejection of that
-	closes5   bool // it has been shown to close connections of MQTT 5
+	accepted5 bool // it has accepted MQTT 5, so a missing CONNACK is no rejection of that
+	silences  int  // rounds; see silentRounds
 }
 
 func newServer(s link.Server, given *tls.Config) *server {
@@ -87,18 +87,22 @@ func (d *Driver) negotiate(ctx context.Context, s *server) (*connection, error) 
 	if d.version != 0 {
 		return d.dial(ctx, s, d.version, 0)
 	}
-	for round := 1; ; round++ {
+	for {
 		c, err := d.dial(ctx, s, mqtt5, 0)
 		if refused, ok := errors.AsType[*connectError](err); ok && refused.wants311 {
 			return d.dial(ctx, s, mqtt311, 0)
 		}
-		if s.accepted5 = s.accepted5 || err == nil; s.accepted5 || !errors.Is(err, errNoConnack) {
+		silent := errors.Is(err, errNoConnack) || errors.Is(err, forward.ErrUnanswered)
+		if s.accepted5 = s.accepted5 || err == nil; s.accepted5 || !silent {
 			return c, err
 		}
 		if c, err = d.dial(ctx, s, mqtt311, 0); err != nil {
+			if s.silences < silentRounds {
+				s.silences = 0
+			}
 			return nil, err
 		}
-		if s.closes5 = s.closes5 || round == silentRounds; s.closes5 {
+		if s.silences++; s.silences >= silentRounds {
 			c.lifetime = silentLifetime
 			return c, nil
 		}
@@ -140,7 +144,8 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 	c.in = bufio.NewReader(progressReader{c})
 	asked := login{version: v, clientID: d.clientID(c.index), user: d.o.User, password: *d.password.Load()}
 	if c.index == 0 {
-		asked.persistent, asked.statusTopic = d.wantsSession(), d.withEdge(d.o.StatusTopic)
+		asked.subscribes, asked.statusTopic = d.wantsSession(), d.withEdge(d.o.StatusTopic)
+		asked.persistent = asked.subscribes || d.keepsRetained() && !d.endsSession
 	}
 	var body []byte
 	_, err = c.stream.Write(asked.encode())
@@ -152,16 +157,37 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 	} else if err != nil {
 		return err
 	}
-	c.limits, err = decodeConnack(&asked, body, byte(d.o.QoS))
+	qos := byte(d.o.QoS)
 	if isAWS(c.server.Address) { // it does not respond to QoS 2
+		qos = 1
+	}
+	c.limits, err = decodeConnack(&asked, body, qos)
+	if isAWS(c.server.Address) {
 		c.window, c.maxQoS = min(c.window, windowAWS), 1
 	}
-	if err == nil && asked.persistent {
-		c.session = newSession(d, c, d.state.Load())
-	} else if err == nil && c.index == 0 {
-		d.state.Load().resume(false)
+	if err != nil || c.index > 0 {
+		return err
 	}
-	return err
+	if c.persistent && c.qos == 2 {
+		c.maxID, c.window = idsQoS2, min(c.window, idsQoS2)
+	}
+	state := d.state.Load()
+	if intact := state.resume(c.persistent && c.sessionPresent, d.keepsRetained()); asked.subscribes {
+		c.session = newSession(d, c, state, intact)
+	}
+	return nil
+}
+
+// restartSession replaces a connection that does not run yet by one with a new session. 3.1.1 needs a clean one between them.
+func (d *Driver) restartSession(ctx context.Context, old *connection) (*connection, error) {
+	old.close(errReset)
+	d.endsSession = true
+	clean, err := d.dial(ctx, old.server, old.version, 0)
+	if d.endsSession = false; err != nil {
+		return nil, err
+	}
+	clean.close(errReset)
+	return d.negotiate(ctx, old.server)
 }
 
 func isAWS(address string) bool { return strings.Contains(address, ".amazonaws.com") }

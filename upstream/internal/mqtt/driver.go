@@ -2,7 +2,7 @@
 // messages on their own.
 //
 // A server never recognizes a message that is sent again. A source uses one connection at a time (pool.go), within the
-// server's limits (connection.go). With downlinks there is only one connection, which has a persistent session:
+// server's limits (connection.go). With downlinks there is only one connection, whose session is persistent:
 //
 //	socket ─▶ reader ─▶ inbox ─▶ receiver ─▶ receipts ─▶ spool ─▶ PUBACK
 //
@@ -71,11 +71,13 @@ type Driver struct {
 	meters    [maxConnections]*link.Meter
 	allowance *link.Allowance[forward.Source]
 
-	trying  longlock.Mutex            // its holder may run a trial; unlike a turn, it keeps its waiters in order across a close
-	dialing longlock.Attempt          // its holder may open a connection
-	dialed  [maxConnections]time.Time // end of the last handshake of each client id; guarded by dialing
-	crowded wake.Signal               // sources share a full window
-	running sync.WaitGroup
+	trying      longlock.Mutex            // its holder may run a trial; unlike a turn, it keeps its waiters in order across a close
+	dialing     longlock.Attempt          // its holder may open a connection
+	dialed      [maxConnections]time.Time // end of the last handshake of each client id; guarded by dialing
+	endsSession bool                      // the next CONNECT asks for a clean session; guarded by dialing
+	retaining   wake.Signal               // a retained message is published
+	crowded     wake.Signal               // sources share a full window
+	running     sync.WaitGroup
 
 	password      atomic.Pointer[string] // replaces o.Password
 	droppedRetain atomic.Bool
@@ -104,8 +106,8 @@ func New(o Options) (*Driver, error) {
 	}
 	d := &Driver{
 		o: o, version: versions[o.Version], topic: topic, link: link.Wrap(o.Network, link.Hosts(servers)),
-		crowded: wake.NewSignal(),
-		flows:   map[forward.Source]*flow{}, failingCalls: map[string]failingCall{},
+		crowded: wake.NewSignal(), retaining: wake.NewSignal(),
+		flows: map[forward.Source]*flow{}, failingCalls: map[string]failingCall{},
 	}
 	d.fetcher.d, d.fetcher.waiting = d, map[wake.Signal]bool{}
 	d.fetcher.list.Store(&downlinkList{emptied: time.Now()})
@@ -159,10 +161,8 @@ func (d *Driver) localTopic(topic string) string {
 // Serve opens further connections when they are needed, and closes all when ctx ends.
 func (d *Driver) Serve(ctx context.Context) error {
 	d.locked(func() { d.stopped = false })
-	var announcing sync.WaitGroup
-	if d.o.StatusTopic != "" {
-		announcing.Go(func() { d.keepAnnounced(ctx) })
-	}
+	var connecting sync.WaitGroup
+	connecting.Go(func() { d.stayConnected(ctx) })
 	for d.crowded.Wait(ctx) {
 		d.grow(ctx)
 	}
@@ -172,7 +172,7 @@ func (d *Driver) Serve(ctx context.Context) error {
 		c.session.settleEchoes()
 	}
 	d.closeAll(errStopped)
-	announcing.Wait()
+	connecting.Wait()
 	d.running.Wait()
 	return nil
 }
@@ -197,7 +197,7 @@ func (d *Driver) Features() forward.Features {
 		Destination: d.destination(), Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, UseSecret: d.usePassword, Link: d.link,
 		CursorSuffices: func() bool { return d.Ledger().AllReceived() },
 		Probe:          d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems, PacedBacklog: true,
-		Downlinks: &d.fetcher,
+		Downlinks: &d.fetcher, MQTT: true,
 	}
 }
 
@@ -251,6 +251,10 @@ func (d *Driver) problems(upstream string) (found health.List) {
 	if err := d.statusFailure(); err != nil {
 		found.Addf(statusDenied, upstream, "upstream %s does not show this edge as online: %v", upstream, err)
 	}
+	if c.session != nil {
+		c.session.addProblems(&found, upstream)
+	}
+	d.state.Load().addRefusals(&found, upstream)
 	if d.version == 0 && c.version == mqtt311 {
 		found.Addf(downgraded, upstream, "upstream %s rejects MQTT 5; with 3.1.1, messages lose their properties, and the server may acknowledge those that it drops", upstream)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 
 // echoes counts the messages that a 3.1.1 server is due to send back, since that version has no No Local option. Equal
 // messages are interchangeable: if another client's is taken for the echo, the echo is delivered in its place.
-// It is safe for concurrent use.
+// Under MQTT 5 it counts those that have their id, since a server may ignore the option. It is safe for concurrent use.
 type echoes struct {
 	arrived wake.Signal
 
@@ -60,8 +61,16 @@ func (e *echoes) reset() {
 	e.lag, e.blind = 0, time.Time{}
 }
 
-// expect counts a message that is being published.
-func (e *echoes) expect(sum digest) {
+// echoDigest identifies a message by its digest and by the id among its user properties, which may be empty.
+func echoDigest(sum digest, id string) digest {
+	if id == "" {
+		return sum
+	}
+	return sum ^ digestOf(id, nil)
+}
+
+// expect counts a message that is being published. Only an echo that is certain to come holds up publishing.
+func (e *echoes) expect(sum digest, certain bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := time.Now()
@@ -82,7 +91,9 @@ func (e *echoes) expect(sum digest) {
 	if e.lag == 0 {
 		e.progress = now
 	}
-	e.lag++
+	if certain {
+		e.lag++
+	}
 }
 
 func (e *echoes) expireLocked(each *echo) {
@@ -116,7 +127,8 @@ func (e *echoes) classify(a *arrival) authorship {
 	if a.afterQuiet {
 		e.advanceLocked(a.at)
 	}
-	each := e.awaited[a.digest]
+	sum := echoDigest(a.digest, a.userProperty(message.PropertyUniqueKey))
+	each := e.awaited[sum]
 	if each == nil && e.blind.After(e.horizon) {
 		return uncounted
 	} else if each == nil {
@@ -124,7 +136,7 @@ func (e *echoes) classify(a *arrival) authorship {
 	}
 	e.expireLocked(each)
 	if each.due+each.doubtful == 1 {
-		delete(e.awaited, a.digest)
+		delete(e.awaited, sum)
 	}
 	if each.due == 0 {
 		each.doubtful--

@@ -30,6 +30,7 @@ type inbox struct {
 	waiting    []arrival
 	bytes      int       // of those, and of the batch that is being stored
 	idleSince  time.Time // when bytes fell to 0
+	subscribed bool      // a SUBSCRIBE has been sent
 	catchingUp bool      // the server has not been quiet since the last SUBSCRIBE
 	stuck      bool      // the reader does not wait for room
 	incomplete bool      // a packet was dropped, so no later one may be acknowledged
@@ -43,7 +44,7 @@ func newInbox() *inbox {
 func (in *inbox) expectRetained() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.catchingUp, in.idleSince = true, time.Now()
+	in.subscribed, in.catchingUp, in.idleSince = true, true, time.Now()
 }
 
 // push adds a packet, and returns false if it is dropped.
@@ -64,7 +65,7 @@ func (in *inbox) push(ctx context.Context, a arrival) bool {
 	a.at = time.Now()
 	a.afterQuiet = in.bytes == 0 && a.at.Sub(in.idleSince) >= quietTime
 	in.catchingUp = in.catchingUp && !a.afterQuiet
-	a.afterSubscribe = in.catchingUp
+	a.afterSubscribe, a.queued = in.catchingUp, !in.subscribed
 	in.waiting, in.bytes = append(in.waiting, a), in.bytes+a.size()
 	in.filled.Notify()
 	return true

@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/bits"
+	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/eclipse/paho.golang/packets"
 
@@ -21,7 +23,9 @@ type publication struct {
 	payload    []byte
 	stored     int64  // see forward.Unreceived
 	logOffset  int64  // tells which of two messages is newer
-	echo       digest // 0 unless the server sends it back
+	id         string // among its user properties
+	echo       digest // 0 unless the server may send it back
+	value      digest // 0 unless it is retained
 	alias      uint16
 	version    version
 	retain     bool
@@ -72,16 +76,10 @@ func isMetadata(name string) bool {
 	return false
 }
 
-// encode converts an exported message. An error is a *forward.RejectedError.
-func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error) {
-	var fields mqttprops.Fields
-	var others []packets.User
-	message.EachProperty(m.Properties, func(n, v []byte) bool {
-		if name, value := string(n), string(v); !fields.Set(name, value) && name != mqttprops.Door && (!d.o.OmitMetadata || !isMetadata(name)) {
-			others = append(others, packets.User{Key: name, Value: value})
-		}
-		return true
-	})
+// encode converts an exported message. local, which may be nil, tells how long that has waited. An error is a
+// *forward.RejectedError.
+func (d *Driver) encode(m *message.Message, l *limits, local forward.Local) (p publication, err error) {
+	fields, others := mqttprops.Read(m.Properties)
 	p = publication{
 		topic: fields.Topic, payload: fields.Payload(m.Body), stored: m.StoreTimestamp, logOffset: m.PhysicalOffset,
 		retain: fields.Retain && l.retains, version: l.version,
@@ -100,10 +98,18 @@ func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error
 		if fields.Response != "" {
 			fields.Response = d.fetcher.list.Load().serverTopic(fields.Response)
 		}
-		if renamed {
-			others = append(others, packets.User{Key: mqttprops.Topic, Value: fields.Topic})
+		if fields.Expiry > 0 && local != nil {
+			fields.Expiry = fields.Expiry.After(local.Age(m.PhysicalOffset))
 		}
-		if p.properties, err = packProperties(m, &fields, others); err != nil {
+		fields.UTF8 = fields.UTF8 && utf8.Valid(p.payload) // a route may have changed that
+		user := d.userProperties(&fields, others)
+		if renamed {
+			user = append(user, packets.User{Key: mqttprops.Topic, Value: mqttprops.ToPlain(fields.Topic)})
+		}
+		if i := slices.IndexFunc(user, func(u packets.User) bool { return u.Key == message.PropertyUniqueKey }); i >= 0 {
+			p.id = user[i].Value
+		}
+		if p.properties, err = packProperties(&fields, user); err != nil {
 			return p, &forward.RejectedError{Reason: "MQTT cannot carry its properties: " + err.Error()}
 		}
 	}
@@ -116,23 +122,36 @@ func (d *Driver) encode(m *message.Message, l *limits) (p publication, err error
 	return p, nil
 }
 
-// packProperties returns the property list. It has no string on which a server may disconnect.
-func packProperties(m *message.Message, fields *mqttprops.Fields, others []packets.User) ([]byte, error) {
-	p := packets.Properties{ContentType: mqttprops.ToPlain(fields.ContentType), CorrelationData: fields.Correlation, User: others[:0]}
+// userProperties returns those that a client has set, as they were, and then the message's other properties. They have no
+// string on which a server may disconnect.
+func (d *Driver) userProperties(fields *mqttprops.Fields, stored []mqttprops.Pair) (user []packets.User) {
+	listed, others := mqttprops.Unfold(stored, fields.Layout)
+	all := append(listed, slices.DeleteFunc(others, func(u mqttprops.Pair) bool {
+		addedByInput := u.Key == mqttprops.Door || u.Key == message.PropertyShardingKey && u.Value == fields.Topic
+		return addedByInput || d.o.OmitMetadata && isMetadata(u.Key)
+	})...)
+	for _, u := range all {
+		// A client's property keeps its prefix where it would pass for one of the message's own, or name its edge.
+		if name, escaped := strings.CutPrefix(u.Key, mqttprops.User); escaped && name != origin.Property && name != forward.PropertyEdge &&
+			!slices.ContainsFunc(all, func(own mqttprops.Pair) bool { return own.Key == name }) {
+			u.Key = name
+		}
+		user = append(user, packets.User{Key: mqttprops.ToPlain(u.Key), Value: mqttprops.ToPlain(u.Value)})
+	}
+	return user
+}
+
+// packProperties returns the property list.
+func packProperties(fields *mqttprops.Fields, user []packets.User) ([]byte, error) {
+	p := packets.Properties{ContentType: mqttprops.ToPlain(fields.ContentType), CorrelationData: fields.Correlation, User: user}
 	if mqttprops.CheckTopic(fields.Response) == nil {
 		p.ResponseTopic = fields.Response
 	}
-	for _, u := range others {
-		if u.Key == message.PropertyShardingKey && u.Value == fields.Topic { // the MQTT input has added it
-			continue
-		}
-		// A client's property keeps its prefix where it would pass for one of the message's own, such as SLUICE_EDGE.
-		if name, escaped := strings.CutPrefix(u.Key, mqttprops.User); escaped {
-			if own, _ := message.Property(m.Properties, name); len(own) == 0 && name != origin.Property {
-				u.Key = name
-			}
-		}
-		p.User = append(p.User, packets.User{Key: mqttprops.ToPlain(u.Key), Value: mqttprops.ToPlain(u.Value)})
+	if fields.Expiry > 0 {
+		p.MessageExpiry = new(uint32(fields.Expiry))
+	}
+	if fields.UTF8 {
+		p.PayloadFormat = new(byte(1))
 	}
 	longest := max(len(p.ContentType), len(p.CorrelationData))
 	for _, u := range p.User {

@@ -56,19 +56,21 @@ type limits struct {
 	keepAlive  time.Duration
 
 	identifiers    bool // of subscriptions
+	persistent     bool // the session outlasts the connection
 	sessionPresent bool
+	sessionExpiry  time.Duration // as far as the server tells
 }
 
 // A login is the content of a CONNECT.
 type login struct {
 	version                  version
 	clientID, user, password string
-	persistent               bool
+	persistent, subscribes   bool
 	statusTopic              string // that of the will, or ""
 }
 
 func (l *login) keepAlive() time.Duration {
-	if l.persistent || l.statusTopic != "" {
+	if l.subscribes || l.statusTopic != "" {
 		return watchedKeepAlive
 	}
 	return keepAlive
@@ -193,6 +195,7 @@ func readConnack(in *bufio.Reader) ([]byte, error) {
 func decodeConnack(asked *login, body []byte, qos byte) (limits, error) {
 	v := asked.version
 	l := limits{version: v, window: maxWindow, maxPacket: maxRemainingLength, qos: qos, maxQoS: 2, retains: true, keepAlive: asked.keepAlive()}
+	l.persistent, l.sessionExpiry = asked.persistent, math.MaxUint32*time.Second
 	if len(body) < 2 {
 		return l, errNotMQTT
 	}
@@ -219,6 +222,9 @@ func decodeConnack(asked *login, body []byte, qos byte) (limits, error) {
 	l.keepAlive = time.Duration(limit(p.ServerKeepAlive, int(l.keepAlive/time.Second))) * time.Second
 	if p.TopicAliasMaximum != nil {
 		l.aliasLimit = min(int(*p.TopicAliasMaximum), maxAliases)
+	}
+	if p.SessionExpiryInterval != nil {
+		l.sessionExpiry = time.Duration(*p.SessionExpiryInterval) * time.Second
 	}
 	l.retains = p.RetainAvailable == nil || *p.RetainAvailable != 0
 	l.identifiers = p.SubIDAvailable == nil || *p.SubIDAvailable != 0

@@ -76,10 +76,14 @@ func (d *Driver) open(ctx context.Context, first int) (*connection, error) {
 	}
 	d.state.Store(state)
 	c, err := d.dialAny(ctx, first)
+	if err == nil && c.session == nil && c.sessionPresent && state.mayBeSubscribed() { // nobody would take its messages
+		c, err = d.restartSession(ctx, c)
+	}
 	if err != nil {
 		return nil, err
 	}
 	d.o.Logger.Debug("mqtt connected", "server", c.server.Address, "version", c.version, "window", c.window)
+	c.backlogStart = d.Ledger().Local().BacklogStart()
 	c.turn.Lock()
 	defer c.turn.Unlock()
 	if err := d.adopt(c); err != nil {
@@ -87,12 +91,18 @@ func (d *Driver) open(ctx context.Context, first int) (*connection, error) {
 	}
 	defer context.AfterFunc(ctx, func() { c.close(context.Cause(ctx)) })()
 	state.flushOrLog() // the loss of a session shows only once
+	if c.qos == 2 && c.sessionPresent {
+		if err := c.releaseAll(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if c.session != nil {
 		if err := c.session.begin(ctx); err != nil {
 			return nil, err
 		}
 		d.fetcher.notifyConnected()
 	}
+	d.startResend(c, state)
 	if d.o.StatusTopic == "" {
 		return c, nil
 	}
@@ -206,7 +216,7 @@ func (d *Driver) grow(ctx context.Context) {
 	d.mu.Lock()
 	primary, index := d.conns[0], d.nextIndexLocked()
 	d.mu.Unlock()
-	if index <= 0 || primary.version != mqtt5 || d.wantsSession() {
+	if index <= 0 || primary.version != mqtt5 || d.wantsSession() || d.state.Load().dueResend() != nil {
 		return
 	}
 	// A server that takes the user's name as the client id closes the first connection, which must be empty then.

@@ -106,7 +106,7 @@ func (r *request) publishAll() (n int, err error) {
 		if err != nil {
 			return n, err
 		}
-		p, err := r.d.encode(m, &c.limits)
+		p, err := r.d.encode(m, &c.limits, r.d.Ledger().Local())
 		if err != nil {
 			return n, err
 		}
@@ -188,10 +188,12 @@ func (r *request) publishInTurn(p *publication, slot int) error {
 	c, failed, full := r.flow.conn, false, false
 	state := r.d.state.Load()
 	if p.retain { // in the turn, which decides the order at the server
-		r.unsaved, p.superseded = true, !state.mayRetain(p)
+		r.unsaved, p.value = true, digestOf(p.topic, p.payload)
+		p.superseded = !state.mayRetain(p)
+		r.d.retaining.Notify()
 	}
-	if c.session.willEcho(p.topic) {
-		r.unsaved, p.echo = true, digestOf(p.topic, p.payload)
+	if c.session.mayEcho(p.topic) {
+		r.unsaved, p.echo = true, echoDigest(digestOf(p.topic, p.payload), p.id)
 		state.changeTopic(p.topic, func(row *topicRow) { row.Echoed = true })
 		state.echoes.awaitRoom(r.ctx)
 	}
@@ -216,6 +218,9 @@ func (r *request) sentLocked(slot int) {
 }
 
 func (r *request) resolvedLocked(f *flight, status forward.Status, err error) {
+	if status == forward.Stored && f.value != 0 {
+		r.d.state.Load().noteRetained(f.topic, f.value)
+	}
 	if r.slots == nil {
 		return
 	}

@@ -92,7 +92,7 @@ func (c *connection) handle(kind byte, body []byte) error {
 		c.answerCallLocked(kind, body[2:])
 	case len(body) >= 2 && (c.qos == 1 && kind == packets.PUBACK || c.qos == 2 && ofQoS2):
 		c.acknowledgeLocked(kind, id, decodeReason(kind, body[2:]))
-	case len(body) >= 2 && c.session != nil && ofQoS2: // of a message from before qos was changed
+	case len(body) >= 2 && c.persistent && ofQoS2: // of a message from before qos was changed
 		if kind == packets.PUBREC {
 			c.sendAckLocked(packets.PUBREL, id)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 )
 
 const (
@@ -115,14 +116,14 @@ func (r *receiver) plan(links *downlinkList, batch []arrival) *plan {
 		}
 		to := r.shareOf(p, l)
 		earlier := r.state.receiptOf(a)
+		// Only QoS 2 keeps a packet id in use until it is released. The log says nothing about a receipt under a former name.
+		if earlier != nil && a.qos == 2 && (earlier.Downlink == "" || earlier.Downlink == l.name) {
+			if earlier.Downlink != "" {
+				r.noteDelivered(p, a) // a crash may have come before that was saved
+			}
+			continue
+		}
 		sentAgain := earlier != nil && (a.qos == 2 || a.duplicate)
-		if sentAgain && earlier.Downlink == "" {
-			continue
-		}
-		if sentAgain && a.qos == 2 && earlier.Downlink == l.name { // the log says nothing about a receipt under a former name
-			r.noteDelivered(p, a) // a crash may have come before that was saved
-			continue
-		}
 		taken := &receipt{Digest: a.digest, QoS: a.qos}
 		if m, wanted := r.judge(p, to, a, sentAgain); wanted {
 			to.sequence++
@@ -156,7 +157,8 @@ func (r *receiver) shareOf(p *plan, l *downlink) *share {
 	return s
 }
 
-// judge returns the message to store, or false for an echo and for a retained message that was delivered before.
+// judge returns the message to store. It returns false only for one that is certainly known here: a counted echo, or a
+// replay that equals the last message of its topic. Any other that may be known is stored and reported.
 func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetch.Message, wanted bool) {
 	if r.d.o.StatusTopic != "" && a.topic == r.d.withEdge(r.d.o.StatusTopic) {
 		return m, false
@@ -165,29 +167,57 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 		to.ReportGap(fetch.TooLarge, 1)
 		return m, false
 	}
-	row, is311, intact := r.topicOf(p, a), r.c.version == mqtt311, r.intact[to.filter]
+	name, row, intact := to.prefixes.Apply(a.topic), r.topicOf(p, a), r.intact[to.filter]
+	replay := r.isReplay(a, intact)
+	// The server had sent this before it could get the site's own change, which will replace it there.
+	outdated := (replay || a.queued) && to.RetainedSince(name, r.c.backlogStart)
+	if replay && (a.digest == row.Last || a.digest == row.Sent) {
+		row.Retained = true
+		if p.topics[a.topic] = row; !outdated {
+			to.Retain(a.message(name, true, r.d.localTopic), r.c.backlogStart)
+		}
+		return m, false
+	}
+	by := foreign
+	if !replay {
+		by = r.authorOf(a, row, sentAgain)
+	}
+	returned := a.names(r.d.Ledger().Edge())
 	switch {
+	case by == echoed:
+		to.echoes++
+		return m, false
+	case by == inDoubt:
+		to.repeats[fetch.Echoed]++
 	case sentAgain:
 		to.repeats[fetch.Redelivered]++
-	case r.isReplay(a, intact):
-		// Last may name a message that the server has not retained: any under 3.1.1, and else one that was lost on its way there.
-		// Above QoS 0, a session that has lasted has then had the retained one.
-		misleading := row.Last != 0 && (is311 || row.Offset != 0)
-		if row.Last == a.digest || misleading && intact && a.qos > 0 && a.afterSubscribe {
-			row.Retained = true
-			p.topics[a.topic] = row
-			return m, false
-		}
-	case is311:
-		switch by := r.state.echoes.classify(a); {
-		case by == echoed:
-			to.echoes++
-			return m, false
-		case by == inDoubt, by == uncounted && row.Echoed:
-			to.repeats[fetch.Echoed]++
-		}
+	case replay && intact && a.qos > 0 && row.Last != 0: // the session should have had it
+		to.repeats[fetch.Replayed]++
+	case returned:
+		to.repeats[fetch.Returned]++
 	}
-	return a.message(to.prefixes.Apply(a.topic), r.noteDelivered(p, a), r.d.localTopic), true
+	retain := r.noteDelivered(p, a) && !outdated && by == foreign
+	m = a.message(name, retain, r.d.localTopic)
+	m.Local = returned || by == inDoubt
+	return m, true
+}
+
+// authorOf returns foreign, echoed or inDoubt. Under MQTT 5, an echo comes only from a server that ignores No Local.
+func (r *receiver) authorOf(a *arrival, row topicRow, sentAgain bool) authorship {
+	if r.c.version == mqtt5 && a.userProperty(forward.PropertyEdge) != r.d.Ledger().Edge() {
+		return foreign
+	}
+	by := uncounted
+	if !sentAgain { // otherwise its first copy may have used up its count
+		by = r.state.echoes.classify(a)
+	}
+	switch {
+	case by != uncounted:
+		return by
+	case row.Echoed:
+		return inDoubt
+	}
+	return foreign
 }
 
 // topicOf returns the row of a message's topic, after the earlier messages of its batch.
@@ -214,8 +244,8 @@ func (r *receiver) noteDelivered(p *plan, a *arrival) (retain bool) {
 // isReplay reports whether a message is a retained one that a SUBSCRIBE has asked for; see encodeSubscribe.
 func (r *receiver) isReplay(a *arrival, intact bool) bool {
 	switch id := a.properties.SubscriptionIdentifier; {
-	case r.c.version == mqtt311:
-		return a.retain
+	case r.c.version == mqtt311: // some servers leave the flag on new messages that they queue
+		return a.retain && (!a.queued || a.duplicate)
 	case r.c.identifiers:
 		return a.retain && id != nil && *id == replayID
 	case intact, !a.afterSubscribe, r.replayed[a.topic], len(r.replayed) >= maxTopics:

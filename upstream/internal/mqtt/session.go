@@ -4,11 +4,13 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 )
@@ -23,6 +25,12 @@ const (
 	finishTimeout    = time.Second     // for each step of an orderly close
 )
 
+// shortSession is the lifetime below which a session does not outlast an ordinary outage.
+const shortSession = 24 * time.Hour
+
+var commandsAtRisk = health.Kind{Code: "mqtt-commands-at-risk", Severity: health.Notice,
+	Fix: "Let the server grant QoS 1 or 2, and keep sessions for the longest outage."}
+
 // A session is a connection's use of the persistent session that downlinks need.
 type session struct {
 	d      *Driver
@@ -33,30 +41,29 @@ type session struct {
 
 	subscribing longlock.Mutex
 	granted     map[string]bool // on this connection; guarded by subscribing
+	replays     atomic.Int64    // messages with the retain flag
 
-	mu      sync.Mutex
-	active  []string            // the filters for which the server sends messages, as far as is known
-	dropped map[*downlink]int64 // QoS 0 messages that are not reported yet
+	mu       sync.Mutex
+	active   []string            // the filters for which the server sends messages, as far as is known
+	withQoS0 []string            // those for which it queues nothing
+	dropped  map[*downlink]int64 // QoS 0 messages that are not reported yet
 }
 
-func newSession(d *Driver, c *connection, state *sessionState) *session {
+func newSession(d *Driver, c *connection, state *sessionState, intact map[string]bool) *session {
 	s := &session{
-		d: d, c: c, state: state, inbox: newInbox(), intact: state.resume(c.sessionPresent),
+		d: d, c: c, state: state, inbox: newInbox(), intact: intact,
 		granted: map[string]bool{}, dropped: map[*downlink]int64{},
 	}
 	for filter, intact := range s.intact {
 		s.setActive(filter, intact)
-	}
-	if c.qos == 2 {
-		c.maxID, c.window = idsQoS2, min(c.window, idsQoS2)
 	}
 	return s
 }
 
 // begin prepares the session before the first message is published. Only a failure of the connection is an error.
 func (s *session) begin(ctx context.Context) error {
-	if s.c.qos == 2 && s.c.sessionPresent {
-		if err := s.c.releaseAll(ctx); err != nil {
+	if s.c.sessionPresent { // what the server sends before its response is no response to a SUBSCRIBE
+		if err := s.c.ping(ctx); err != nil {
 			return err
 		}
 	}
@@ -103,9 +110,15 @@ func (s *session) subscribe(ctx context.Context, l fetch.Downlink) error {
 	}
 	s.inbox.expectRetained()
 	s.setActive(filter, true)
-	if err := s.d.attempt(s.c, "the subscription to "+filter, packets.SUBACK, encodeSubscribe(&s.c.limits, filter)); err != nil {
+	qos, err := s.d.attempt(s.c, "the subscription to "+filter, packets.SUBACK, encodeSubscribe(&s.c.limits, filter))
+	if err != nil {
 		s.setActive(filter, s.intact[filter])
 		return err
+	}
+	if qos == 0 {
+		s.mu.Lock()
+		s.withQoS0 = append(s.withQoS0, filter)
+		s.mu.Unlock()
 	}
 	s.granted[filter] = true
 	s.state.setFilter(filter, true)
@@ -114,7 +127,7 @@ func (s *session) subscribe(ctx context.Context, l fetch.Downlink) error {
 
 // unsubscribe ends the subscription of a former downlink. After a failure, the next connection tries again.
 func (s *session) unsubscribe(filter string) {
-	err := s.d.attempt(s.c, "the end of the subscription to "+filter, packets.UNSUBACK, encodeUnsubscribe(s.c.version, filter))
+	_, err := s.d.attempt(s.c, "the end of the subscription to "+filter, packets.UNSUBACK, encodeUnsubscribe(s.c.version, filter))
 	if err != nil {
 		s.d.o.Logger.Warn("cannot unsubscribe from the filter of a former downlink; dropping its messages", "filter", filter, "err", err)
 		return
@@ -132,14 +145,27 @@ func (s *session) setActive(filter string, active bool) {
 	}
 }
 
-// willEcho reports whether the server sends a message to a topic back. A nil session has no echoes.
-func (s *session) willEcho(topic string) bool {
-	if s == nil || s.c.version != mqtt311 {
+// mayEcho reports whether the server may send a message to a topic back, in a form that can be counted. A nil session
+// has no echoes.
+func (s *session) mayEcho(topic string) bool {
+	if s == nil || s.c.version == mqtt5 && s.d.o.OmitMetadata {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.active, func(filter string) bool { return mqttprops.Matches(filter, topic) })
+}
+
+// addProblems reports what the server has granted that cannot keep commands through an outage.
+func (s *session) addProblems(found *health.List, upstream string) {
+	if s.c.sessionExpiry < shortSession {
+		found.Addf(commandsAtRisk, upstream, "upstream %s keeps the session for only %s; after a longer outage, the downlinks' waiting messages are lost", upstream, s.c.sessionExpiry)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, filter := range s.withQoS0 {
+		found.Addf(commandsAtRisk, upstream, "upstream %s grants only QoS 0 for %s; messages that are published during an outage are lost", upstream, filter)
+	}
 }
 
 // settleEchoes records at a stop that no echo is due, so that the next start has none in doubt.
@@ -152,6 +178,10 @@ func (s *session) settleEchoes() {
 
 // admit passes a packet from the reader to the inbox. The QoS 0 messages that it drops are reported together, a little later.
 func (s *session) admit(ctx context.Context, a arrival) {
+	if a.retain {
+		s.replays.Add(1)
+		s.state.noteCurrent(a.topic)
+	}
 	if s.inbox.push(ctx, a) || a.qos > 0 {
 		return
 	}

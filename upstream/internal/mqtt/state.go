@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -23,6 +24,11 @@ type tables struct {
 	Filters  map[string]*filterRow `json:"filters,omitempty"`  // those that the server has granted
 	Receipts map[string]*receipt   `json:"receipts,omitempty"` // by packet id
 	Topics   map[string]*topicRow  `json:"topics,omitempty"`   // by topicKey
+	Session  *sessionRow           `json:"session,omitempty"`  // nil until the sidecar has begun a session; in a change, nil keeps it
+}
+
+type sessionRow struct {
+	Resend bool `json:"resend"` // the server has yet to get the site's retained values
 }
 
 type filterRow struct {
@@ -30,7 +36,7 @@ type filterRow struct {
 }
 
 func newTables() tables {
-	return tables{map[string]*filterRow{}, map[string]*receipt{}, map[string]*topicRow{}}
+	return tables{map[string]*filterRow{}, map[string]*receipt{}, map[string]*topicRow{}, nil}
 }
 
 // A sessionState is what a driver knows of its server beyond one connection. The drivers of one upstream share it
@@ -46,12 +52,14 @@ type sessionState struct {
 	mu      sync.Mutex
 	rows    tables
 	unsaved tables
-	uses    int64    // the highest topicRow.Used
-	recent  []string // keys of the receipts below QoS 2, oldest first
+	uses    int64            // the highest topicRow.Used
+	recent  []string         // keys of the receipts below QoS 2, oldest first
+	resend  *resend          // nil unless rows.Session asks for one
+	refused map[string]error // the values that the last resend has left out, by topic
 }
 
 func openState(where forward.Storage, log *slog.Logger) (*sessionState, error) {
-	s := &sessionState{echoes: newEchoes(), rows: newTables(), unsaved: newTables()}
+	s := &sessionState{echoes: newEchoes(), rows: newTables(), unsaved: newTables(), refused: map[string]error{}}
 	s.saver = state.NewSaver(state.SaverOptions{
 		Save: s.write, Logger: log, Subject: "the state of an MQTT upstream", Effect: "its downlinks wait, and forwarding continues",
 	})
@@ -71,6 +79,9 @@ func openState(where forward.Storage, log *slog.Logger) (*sessionState, error) {
 		copyRows(s.rows.Filters, saved.Filters)
 		copyRows(s.rows.Receipts, saved.Receipts)
 		copyRows(s.rows.Topics, saved.Topics)
+		if s.rows.Session = saved.Session; saved.Session != nil && saved.Session.Resend {
+			s.resend = newResend()
+		}
 		s.restoreReceipts()
 		s.restoreTopics(where.LogEnd)
 	}
@@ -99,7 +110,7 @@ func (s *sessionState) write() error {
 	change := s.unsaved
 	s.unsaved = newTables()
 	s.mu.Unlock()
-	if s.file == nil || len(change.Filters)+len(change.Receipts)+len(change.Topics) == 0 {
+	if s.file == nil || len(change.Filters)+len(change.Receipts)+len(change.Topics) == 0 && change.Session == nil {
 		return nil
 	}
 	err := s.save(&change)
@@ -109,6 +120,7 @@ func (s *sessionState) write() error {
 		maps.Copy(change.Filters, s.unsaved.Filters)
 		maps.Copy(change.Receipts, s.unsaved.Receipts)
 		maps.Copy(change.Topics, s.unsaved.Topics)
+		change.Session = cmp.Or(s.unsaved.Session, change.Session)
 		s.unsaved = change
 		return fmt.Errorf("cannot save the state of the MQTT upstream: %w", err)
 	}
@@ -128,13 +140,16 @@ func (s *sessionState) save(change *tables) error {
 func (s *sessionState) snapshot() *tables {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &tables{maps.Clone(s.rows.Filters), maps.Clone(s.rows.Receipts), maps.Clone(s.rows.Topics)}
+	return &tables{maps.Clone(s.rows.Filters), maps.Clone(s.rows.Receipts), maps.Clone(s.rows.Topics), s.rows.Session}
 }
 
 // resume applies the Session Present flag of a CONNACK, and returns the filters that the server still has.
-func (s *sessionState) resume(present bool) (intact map[string]bool) {
+func (s *sessionState) resume(present, keepsRetained bool) (intact map[string]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !present && keepsRetained {
+		s.setSessionLocked(true)
+	}
 	intact = map[string]bool{}
 	for filter, row := range s.rows.Filters {
 		if present {
@@ -152,6 +167,23 @@ func (s *sessionState) resume(present bool) (intact map[string]bool) {
 		s.echoes.reset()
 	}
 	return intact
+}
+
+func (s *sessionState) setSessionLocked(resend bool) {
+	s.rows.Session, s.resend = &sessionRow{resend}, nil
+	if s.unsaved.Session = s.rows.Session; resend {
+		s.resend = newResend()
+		clear(s.refused)
+	}
+	s.saver.Changed()
+}
+
+// mayBeSubscribed reports whether the session has subscriptions, or is one that another client has begun.
+func (s *sessionState) mayBeSubscribed() bool {
+	s.mu.Lock()
+	unknown := s.rows.Session == nil
+	s.mu.Unlock()
+	return unknown || s.isSubscribed()
 }
 
 // isSubscribed reports whether the server is known to have a subscription.

@@ -20,14 +20,21 @@ var statusDenied = health.Kind{Code: "mqtt-status-denied", Severity: health.Degr
 // announce publishes that the edge is online. The caller has reserved the connection.
 func (d *Driver) announce(c *connection) {
 	p := publication{topic: d.withEdge(d.o.StatusTopic), payload: []byte(statusOnline), retain: true, version: c.version}
-	err := d.attempt(c, "the status message to "+p.topic, packets.PUBACK, p.appendTo(nil, 1, callID))
+	_, err := d.attempt(c, "the status message to "+p.topic, packets.PUBACK, p.appendTo(nil, 1, callID))
 	if err == nil || c.open() {
 		d.locked(func() { d.statusErr = err })
 	}
 }
 
-// keepAnnounced stays connected until ctx ends, also while no message needs that.
-func (d *Driver) keepAnnounced(ctx context.Context) {
+// stayConnected connects until ctx ends, also while no message needs that, for the status or to find out whether the
+// server has lost the retained values.
+func (d *Driver) stayConnected(ctx context.Context) {
+	for d.o.StatusTopic == "" && !d.hasRetained() {
+		// The input retains a message after it has stored it.
+		if !d.keepsRetained() || !d.retaining.Wait(ctx) || !wake.Sleep(ctx, time.Second) {
+			return
+		}
+	}
 	backoff := wake.Backoff{Min: time.Second, Max: time.Minute}
 	for ctx.Err() == nil {
 		began := time.Now()

@@ -13,6 +13,7 @@ const maxTopics = 1 << 15
 type topicRow struct {
 	Offset   int64  `json:"offset,omitempty"`   // in the log, of the newest retained message that was published
 	Last     digest `json:"last,omitempty"`     // of the last message, in either direction, that may have been retained
+	Sent     digest `json:"sent,omitempty"`     // of a retained message that the server may or may not have got since
 	Retained bool   `json:"retained,omitempty"` // the server is known to have a retained message
 	Echoed   bool   `json:"echoed,omitempty"`   // the server may yet send back a message that was published
 	Used     int64  `json:"used"`               // rises with each change of any row
@@ -100,12 +101,24 @@ func (s *sessionState) mayRetain(p *publication) (newest bool) {
 	if s.file == nil { // the offsets of a program's messages need not be those of one log
 		return true
 	}
-	sum := digestOf(p.topic, p.payload)
 	s.changeTopic(p.topic, func(row *topicRow) {
 		newest = p.logOffset >= row.Offset
 		if newest {
-			row.Offset, row.Last, row.Retained = p.logOffset, sum, len(p.payload) > 0
+			row.Offset, row.Sent, row.Retained = p.logOffset, p.value, len(p.payload) > 0
 		}
 	})
 	return newest
+}
+
+// noteRetained records that the server has acknowledged a retained message.
+func (s *sessionState) noteRetained(topic string, value digest) {
+	s.noteCurrent(topic)
+	if s.file == nil {
+		return
+	}
+	s.changeTopic(topic, func(row *topicRow) {
+		if row.Last = value; row.Sent == value {
+			row.Sent = 0
+		}
+	})
 }

@@ -1,0 +1,27 @@
+package downlink
+
+import (
+	"github.com/sluicemq/sluice/internal/delivery/fetch"
+	"github.com/sluicemq/sluice/protocol/message"
+)
+
+// Retained is the table of retained MQTT messages. mqtt.Door describes its methods.
+type Retained interface {
+	Retain(m *message.Message)
+	RetainedSince(name string, logOffset int64) bool
+}
+
+func (l *link) Retain(a fetch.Message, logOffset int64) {
+	if l.o.Retained == nil {
+		return
+	}
+	m := l.local(&a, l.TimeToLive(a.Properties), a.Stored)
+	for _, attribute := range [...]string{message.PropertyUniqueKey, message.PropertyKeys, message.PropertyTags} {
+		m.Encoded = message.AppendProperty(m.Encoded, attribute, a.Properties[attribute])
+	}
+	l.o.Retained.Retain(&message.Message{Topic: l.To, Body: m.Body, Properties: m.Encoded, PhysicalOffset: logOffset})
+}
+
+func (l *link) RetainedSince(name string, logOffset int64) bool {
+	return l.o.Retained != nil && l.o.Retained.RetainedSince(name, logOffset)
+}
