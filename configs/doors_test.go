@@ -1,8 +1,12 @@
 package configs
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestValidateDoors(t *testing.T) {
+	hash := "$6$c2FsdA==$" + strings.Repeat("A", 86) + "=="
 	const http, rocket = "sidecar.inputs.http.", "sidecar.inputs.rocketmq."
 	validate(t, []validation{
 		{"a socket alone", []string{http + "listen=", rocket + "listen=", http + "unix.path=/run/s"}, ""},
@@ -18,6 +22,10 @@ func TestValidateDoors(t *testing.T) {
 		{"a user", []string{http + "users=[{user: a, password: p, bytes: 1MiB}]"}, ""},
 		{"no password", []string{http + "users=[{user: a}]"}, "has no password"},
 		{"two passwords", []string{http + "users=[{user: a, password: p}]", "access.authentication=true"}, "uses the passwords of the user table"},
+		{"hash", []string{http + "users=[{user: a, password: '" + hash + "'}]", "access.authentication=true"}, ""},
+		{"part of a hash", []string{http + "users=[{user: a, password: '" + hash[:70] + "'}]"}, "want a whole hash"},
+		{"hash for signatures", []string{rocket + "users=[{user: a, password: '" + hash + "'}]"}, "sign with the password itself"},
+		{"hash for the admin", []string{"access.authentication=true", "access.admin.user=a", "access.admin.password=" + hash}, "not its hash"},
 		{"user twice", []string{http + "users=[{user: a, password: p}, {user: a, password: q}]"}, "given twice"},
 	})
 }

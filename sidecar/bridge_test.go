@@ -102,9 +102,10 @@ func TestRetainedCommandRunsOnce(t *testing.T) {
 		operator.retain(1, "mode", "full")
 		operator.retain(1, "mode", "full")
 		operator.retain(1, "new", "1")
-		operator.publish(1, "new", "not retained")
 		time.Sleep(settleTime)
 		b.cutLink()
+		time.Sleep(settleTime)
+		operator.publish(1, "new", "not retained")
 		time.Sleep(settleTime)
 
 		b.stop()
@@ -124,6 +125,29 @@ func TestRetainedCommandRunsOnce(t *testing.T) {
 		slices.Sort(got)
 		if want := []string{"1", "2", "7", "8", "eco", "full", "full", "not retained", "y"}; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+// 3.1.1 does not say whether a message is retained, so the replay of an earlier one may be a new value.
+func TestReplayAfterAnotherMessageIsReportedUnder311(t *testing.T) {
+	fixture.Slow(t)
+	withCloud(t, func(t *testing.T, c *cloud) {
+		operator, b := c.client(""), c.newBridge(1, "#").start()
+		operator.retain(1, "mode", "eco")
+		operator.publish(1, "mode", "not retained")
+		for range 2 {
+			time.Sleep(settleTime)
+			b.cutLink()
+		}
+		time.Sleep(settleTime)
+		b.client("mode").want("mode eco")
+		want, report := []string{"eco", "not retained"}, b.problem("downlink-repeats")
+		if c.version == "3.1.1" {
+			want = append(want, "eco")
+		}
+		if got := b.commands(); !slices.Equal(got, want) || strings.Contains(report, "1 retained messages") != (len(want) == 3) {
+			t.Errorf("got %q, with the report %q", got, report)
 		}
 	})
 }
@@ -195,8 +219,7 @@ func TestLostSessionIsAGap(t *testing.T) {
 	withCloud(t, func(t *testing.T, c *cloud) {
 		b := c.newBridge(1, "cmd/#").start()
 		b.stop()
-		c.stop()
-		c.start(t.TempDir())
+		c.loseState()
 		valve := b.start().client("#")
 		c.client("").publish(1, "cmd/valve", "open")
 		valve.want("cmd/valve open")

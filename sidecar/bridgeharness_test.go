@@ -21,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 const (
@@ -43,15 +44,17 @@ type cloud struct {
 // withCloud runs a test for each version of MQTT.
 func withCloud(t *testing.T, test func(*testing.T, *cloud)) {
 	for _, version := range []string{"5", "3.1.1"} {
-		t.Run(version, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := &cloud{t: t, wan: memnet.NewSite(20 * time.Millisecond), version: version}
-				c.host = c.wan.Boot(cloudIP)
-				c.start(t.TempDir())
-				test(t, c)
-			})
-		})
+		t.Run(version, func(t *testing.T) { withCloudOf(t, version, test) })
 	}
+}
+
+func withCloudOf(t *testing.T, version string, test func(*testing.T, *cloud)) {
+	bubble(t, func(t *testing.T) {
+		c := &cloud{t: t, wan: memnet.NewSite(20 * time.Millisecond), version: version}
+		c.host = c.wan.Boot(cloudIP)
+		c.start(t.TempDir())
+		test(t, c)
+	})
 }
 
 func (c *cloud) start(dir string) {
@@ -215,12 +218,14 @@ func (d *device) take() []*paho.Publish {
 	return taken
 }
 
-// want compares the result of take with messages in the form "TOPIC PAYLOAD", in any order.
+// want compares the result of take with messages in the form "TOPIC PAYLOAD", in any order. It ignores gap records.
 func (d *device) want(messages ...string) {
 	d.t.Helper()
 	var got []string
 	for _, p := range d.take() {
-		got = append(got, p.Topic+" "+string(p.Payload))
+		if !strings.HasSuffix(p.Topic, streams.GapTopic) {
+			got = append(got, p.Topic+" "+string(p.Payload))
+		}
 	}
 	if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(messages))) {
 		d.t.Errorf("got [%s], want [%s]", strings.Join(got, ", "), strings.Join(messages, ", "))

@@ -24,6 +24,8 @@ import (
 
 // A breakableLink passes on TCP connections until they are cut.
 type breakableLink struct {
+	down atomic.Bool // new connections are closed
+
 	mu    sync.Mutex
 	conns []net.Conn
 }
@@ -40,6 +42,10 @@ func (l *breakableLink) start(t *testing.T, server string) string {
 	})
 	running.Go(func() {
 		for near, err := listener.Accept(); err == nil; near, err = listener.Accept() {
+			if l.down.Load() {
+				_ = near.Close()
+				continue
+			}
 			far, err := net.Dial("tcp", server)
 			if err != nil {
 				_ = near.Close()

@@ -1,5 +1,5 @@
-// Package mqtttest is an MQTT server for tests under virtual time. It only receives messages, and treats them as
-// mosquitto does unless its Config says otherwise.
+// Package mqtttest is an MQTT server for tests under virtual time. It treats the messages that it receives as
+// mosquitto does unless its Config says otherwise, and sends only those that a test gives it.
 package mqtttest
 
 import (
@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -45,6 +46,10 @@ type Config struct {
 	OneSession bool
 	// Reject returns the bytes with which a connection is rejected before it is closed.
 	Reject func(version byte, client string) (response []byte, rejected bool)
+	// Ignores5 leaves a CONNECT of MQTT 5 without a response.
+	Ignores5 bool
+	// Queued has packets that follow each CONNACK of 3.1.1.
+	Queued []byte
 	Judge  func(Message) Verdict
 	// Grant decides about a subscription, for which the server never sends a message.
 	Grant func(filter string) Verdict
@@ -117,6 +122,18 @@ func (s *Server) Stop() {
 
 // Configure changes the server's behavior.
 func (s *Server) Configure(change func(*Config)) { s.locked(func() { change(&s.config) }) }
+
+// ForgetSessions drops the persistent sessions.
+func (s *Server) ForgetSessions() { s.locked(func() { clear(s.kept) }) }
+
+// Send writes a packet to each connection.
+func (s *Server) Send(packet []byte) {
+	var all []*session
+	s.locked(func() { all = slices.Collect(maps.Keys(s.sessions)) })
+	for _, c := range all {
+		_, _ = c.conn.Write(packet)
+	}
+}
 
 // Messages returns the accepted messages in their order.
 func (s *Server) Messages() (list []Message) {
@@ -218,6 +235,8 @@ func (c *session) handle(first byte, body []byte) (r response, open bool) {
 		return response{packet: []byte{packets.PUBCOMP << 4, 2, body[0], body[1]}, completes: known}, true
 	case first == packets.SUBSCRIBE<<4|2 && s.config.Grant != nil:
 		return c.subscribe(body)
+	case first == packets.PUBACK<<4:
+		return r, true
 	case first == packets.PINGREQ<<4:
 		s.counts.Pings++
 		return response{packet: []byte{packets.PINGRESP << 4, 0}}, true
@@ -227,17 +246,17 @@ func (c *session) handle(first byte, body []byte) (r response, open bool) {
 	}
 }
 
-// subscribe handles a SUBSCRIBE with one filter and no properties.
+// subscribe handles a SUBSCRIBE with one filter.
 func (c *session) subscribe(body []byte) (r response, open bool) {
-	head := len("id")
+	head, filter := slices.Clone(body[:2]), body[2:]
 	if c.version == 5 {
-		head++
+		head, filter = append(head, 0), filter[1+filter[0]:]
 	}
-	v := c.server.config.Grant(string(body[head+2 : len(body)-1]))
+	v := c.server.config.Grant(string(filter[2 : len(filter)-1]))
 	if v.Close {
 		return response{packet: c.disconnect(v.Code)}, false
 	}
-	return response{packet: slices.Concat([]byte{packets.SUBACK << 4, byte(head + 1)}, body[:head], []byte{v.Code})}, true
+	return response{packet: slices.Concat([]byte{packets.SUBACK << 4, byte(len(head) + 1)}, head, []byte{v.Code})}, true
 }
 
 // resume reports whether the client continues a persistent session.
@@ -283,6 +302,9 @@ func (c *session) connect(body []byte) (connack []byte, accepted bool) {
 	if err != nil {
 		s.t.Errorf("malformed CONNECT: %v", err)
 	}
+	if s.config.Ignores5 && c.version == 5 {
+		return nil, true
+	}
 	if s.config.Reject != nil {
 		if response, rejected := s.config.Reject(c.version, c.client); rejected {
 			return response, false
@@ -299,7 +321,7 @@ func (c *session) connect(body []byte) (connack []byte, accepted bool) {
 		if present {
 			connack[2] = 1
 		}
-		return connack, true
+		return append(connack, s.config.Queued...), true
 	}
 	var out bytes.Buffer
 	_, err = (&packets.Connack{SessionPresent: present, Properties: &s.config.Limits}).WriteTo(&out)

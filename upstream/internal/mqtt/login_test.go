@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/delivery/forward/forwardtest"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
@@ -53,6 +55,38 @@ func TestAWSGetsOneConnectASecond(t *testing.T) {
 		fixture.Must(t, err)
 		for range 3 {
 			wantError(t, d.probe(t.Context()), "without a CONNACK")
+		}
+	})
+}
+
+func TestAWSGetsQoS1InPlaceOf2(t *testing.T) {
+	for _, version := range []string{"5", "3.1.1"} {
+		fixture.Bubble(t, func(t *testing.T) {
+			network := memnet.New()
+			server := mqtttest.Start(t, network, mqtttest.Config{})
+			d, err := New(Options{URL: "mqtt://iot.amazonaws.com.invalid", Network: redirected{network, server.Address()}, Version: version, QoS: 2})
+			fixture.Must(t, err)
+			forwardtest.Run(t, d)
+			forwardtest.SendAll(t, d, with())
+			if got := server.Messages(); got[0].QoS != 1 || d.batchLimit() != windowAWS || len(d.problems("aws")) != 1 {
+				t.Errorf("got %v, a window of %d and the problems %v", got, d.batchLimit(), d.problems("aws"))
+			}
+		})
+	}
+}
+
+func TestAutoTreatsSilenceAsARejection(t *testing.T) {
+	run(t, "3.1.1 only", mqtttest.Config{Ignores5: true}, Options{}, func(t *testing.T, s site) {
+		if _, err := s.deliver(0, with(), 0); err != nil || s.primary().version != mqtt311 {
+			t.Errorf("got %v", err)
+		}
+	})
+	run(t, "once 5 has worked", mqtttest.Config{}, Options{}, func(t *testing.T, s site) {
+		fixture.Must(t, s.probe(t.Context()))
+		s.server.Configure(func(c *mqtttest.Config) { c.Ignores5 = true })
+		s.Reset(forward.Reconnect)
+		if err := s.probe(t.Context()); !errors.Is(err, forward.ErrUnanswered) {
+			t.Errorf("got %v", err)
 		}
 	})
 }

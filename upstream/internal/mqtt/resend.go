@@ -159,7 +159,8 @@ func (r *resender) closesAt(topic string) int {
 
 // lacks reports whether the server needs a value. The caller holds the turn.
 func (r *resender) lacks(p *publication) bool {
-	inBacklog := p.logOffset >= r.c.backlogStart && p.logOffset > r.state.topic(p.topic).Offset
+	row := r.state.topic(p.topic)
+	inBacklog := p.logOffset >= r.c.backlogStart && (p.logOffset > row.Offset || row == topicRow{})
 	r.state.mu.Lock()
 	defer r.state.mu.Unlock()
 	return !inBacklog && !r.current[digestOf(p.topic, nil)]

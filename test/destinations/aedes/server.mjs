@@ -1,0 +1,6 @@
+// An MQTT 3.1.1 server on a loopback port, with its state in memory.
+import { createServer } from 'node:net'
+import { Aedes } from 'aedes'
+
+const broker = await Aedes.createBroker()
+createServer(broker.handle).listen(Number(process.argv[2]), '127.0.0.1')
