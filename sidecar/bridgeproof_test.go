@@ -35,7 +35,7 @@ func TestNeitherARetainFlagNorAnOldPacketIDCostsACommand(t *testing.T) {
 		reported          bool
 	}{
 		"flag on a new value":    {payload: "stop", retain: true},
-		"flag on an equal value": {payload: "start", retain: true},
+		"flag on an equal value": {payload: "start", retain: true, reported: true},
 		"old packet id":          {payload: "start", duplicate: true, reported: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -59,6 +59,23 @@ func TestNeitherARetainFlagNorAnOldPacketIDCostsACommand(t *testing.T) {
 			})
 		})
 	}
+}
+
+// mosquitto 2.0.11 does that after a restart, with the messages beyond its window.
+func TestQoS2MessageThatComesAgainAfterItsReleaseIsReported(t *testing.T) {
+	fixture.Slow(t)
+	bubble(t, func(t *testing.T) {
+		b, server := withScriptedServer(t, mqtttest.Config{Grant: grantQoS1}, upstream.MQTTOptions{Version: "3.1.1"})
+		const first, again, release = "\x34\x0a\x00\x05cmd/a\x00\x01x", "\x3c\x0a\x00\x05cmd/a\x00\x01x", "\x62\x02\x00\x01"
+		for _, packet := range []string{first, again, release, first, release, again} {
+			time.Sleep(settleTime)
+			server.Send([]byte(packet))
+		}
+		time.Sleep(settleTime)
+		if got, report := b.commands(), b.problem("downlink-repeats"); len(got) != 3 || !strings.Contains(report, "stored 1 messages") {
+			t.Errorf("got %q, with the report %q", got, report)
+		}
+	})
 }
 
 func TestOnlyACountedEchoIsDroppedWhereAServerIgnoresNoLocal(t *testing.T) {

@@ -25,8 +25,6 @@ type input struct {
 	unix   configs.UnixSocket
 	tls    configs.TLS
 
-	passwordFile string
-
 	configure func(*Node, *sidecar.Options, *configs.Doors, *tls.Config)
 	port      func(*sidecar.Sidecar, listen.Network) string // returns the bound TCP or UDP address
 }
@@ -38,7 +36,7 @@ func inputsOf(d *configs.Doors) []input {
 	return []input{
 		{name: "rocketmq", limits: d.RocketMQ.Limits, users: d.RocketMQ.Users, unix: d.RocketMQ.Unix, tls: d.RocketMQ.TLS, configure: configureRocketMQ, port: rocketMQPort},
 		{name: "http", limits: d.HTTP.Limits, users: d.HTTP.Users, unix: d.HTTP.Unix, tls: d.HTTP.TLS, configure: configureHTTP, port: httpPort},
-		{name: "mqtt", limits: d.MQTT.Limits, users: d.MQTT.Users, passwordFile: d.MQTT.PasswordFile, tls: d.MQTT.TLS, configure: configureMQTT, port: mqttPort},
+		{name: "mqtt", limits: d.MQTT.Limits, users: d.MQTT.Users, tls: d.MQTT.TLS, configure: configureMQTT, port: mqttPort},
 		{name: "syslog", limits: d.Syslog.Limits, tls: d.Syslog.TLS, configure: configureSyslog, port: syslogPort},
 		{name: "tail", limits: d.Tail.Limits, configure: configureTail},
 	}
@@ -76,8 +74,8 @@ func ingestSettings(c *configs.Config) (_ ingest.Settings, err error) {
 		if in.name == "http" {
 			settings.RelayTopic = c.Sidecar.Doors.HTTP.RelayTopic
 		}
-		if in.passwordFile != "" {
-			if err := addHashedUsers(settings.Users, in.passwordFile); err != nil {
+		if path := c.Sidecar.Doors.MQTT.PasswordFile; in.name == "mqtt" && path != "" {
+			if err := addHashedUsers(settings.Users, path); err != nil {
 				return nil, fmt.Errorf("%s.password_file: %w", in.section(), err)
 			}
 		}

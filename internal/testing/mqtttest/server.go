@@ -235,7 +235,7 @@ func (c *session) handle(first byte, body []byte) (r response, open bool) {
 		return response{packet: []byte{packets.PUBCOMP << 4, 2, body[0], body[1]}, completes: known}, true
 	case first == packets.SUBSCRIBE<<4|2 && s.config.Grant != nil:
 		return c.subscribe(body)
-	case first == packets.PUBACK<<4:
+	case first == packets.PUBACK<<4, first == packets.PUBREC<<4, first == packets.PUBCOMP<<4:
 		return r, true
 	case first == packets.PINGREQ<<4:
 		s.counts.Pings++

@@ -47,8 +47,8 @@ func (g Gap) String() string {
 		return fmt.Sprintf("downlink %s may have missed messages of %s: the server no longer had its session, "+
 			"because that had expired, the server had lost it, or another client had used the client id", g.Downlink, g.From)
 	case g.Cause == Cause(fetch.Redelivered):
-		return fmt.Sprintf("downlink %s may have stored %d messages of %s twice: they have QoS 1, and the server lacked their acknowledgements; "+
-			"messages with QoS 2 are stored once", g.Downlink, g.Messages, g.From)
+		return fmt.Sprintf("downlink %s may have stored %d messages of %s twice: the server lacked their acknowledgements; "+
+			"with QoS 2, only a server that restarts can cause that", g.Downlink, g.Messages, g.From)
 	case g.Cause == Cause(fetch.Echoed):
 		return fmt.Sprintf("downlink %s has delivered %d messages of %s that may be this edge's own, which the server sends back; "+
 			"use MQTT 5, or a filter that leaves out what the edge publishes", g.Downlink, g.Messages, g.From)
@@ -56,8 +56,8 @@ func (g Gap) String() string {
 		return fmt.Sprintf("downlink %s has delivered %d messages of %s whose user properties name this edge, and forwards them nowhere; "+
 			"they have come back in a circle, or a program has copied the properties, which 'metadata: false' avoids", g.Downlink, g.Messages, g.From)
 	case g.Cause == Cause(fetch.Replayed):
-		return fmt.Sprintf("downlink %s may have stored %d retained messages of %s twice: the server has sent them for a new connection, "+
-			"and they differ from the last messages of their topics", g.Downlink, g.Messages, g.From)
+		return fmt.Sprintf("downlink %s may have stored %d retained messages of %s twice: the server has sent them on a new connection, "+
+			"and nothing tells whether they are new", g.Downlink, g.Messages, g.From)
 	case g.Cause == Lost:
 		return fmt.Sprintf("downlink %s may have missed messages of %s: the upstream has lost some that it had acknowledged, or was replaced; "+
 			"any that it stores or releases again arrive twice", g.Downlink, g.From)

@@ -11,10 +11,10 @@ const maxRecent = 1024
 //	receipt saved            a receipt beyond the log's last number, which is dropped; the message comes again
 //	message flushed          both; QoS 2 is only acknowledged when it comes again, and QoS 1 is reported as a repeat
 //	acknowledgement sent     the same, since that may be lost
-//	receipt removed, saved   nothing; PUBCOMP is sent only now, because the server may then use the id again
+//	receipt released, saved  a receipt as of QoS 1; PUBCOMP is sent only now, because the server may then use the id again
 type receipt struct {
 	Digest   digest `json:"digest"`
-	QoS      byte   `json:"qos"`
+	QoS      byte   `json:"qos"`                // 2 while the packet id is in use, which makes the receipt a proof; otherwise 1
 	Downlink string `json:"downlink,omitempty"` // empty if the message was skipped
 	Sequence int64  `json:"sequence,omitempty"`
 }
@@ -33,22 +33,35 @@ func (s *sessionState) restoreReceipts() {
 func (s *sessionState) receiptOf(a *arrival) *receipt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r := s.rows.Receipts[receiptKey(a.id)]; r != nil && r.Digest == a.digest && r.QoS == a.qos {
+	if r := s.rows.Receipts[receiptKey(a.id)]; r != nil && r.Digest == a.digest && r.QoS <= a.qos {
 		return r
 	}
 	return nil
 }
 
-// setReceipt replaces the receipt of a packet id, or removes it. That of a skipped QoS 1 message needs no save of its own.
+// release ends the use of a packet id. Its receipt stays, because a server that has restarted may send the message again.
+func (s *sessionState) release(id uint16) {
+	s.mu.Lock()
+	r := s.rows.Receipts[receiptKey(id)]
+	s.mu.Unlock()
+	if r != nil && r.QoS == 2 {
+		released := *r
+		released.QoS = 1
+		s.setReceipt(id, &released)
+	}
+}
+
+// setReceipt replaces the receipt of a packet id. That of a skipped QoS 1 message needs no save of its own.
 func (s *sessionState) setReceipt(id uint16, r *receipt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := receiptKey(id)
-	if old := s.rows.Receipts[key]; r != nil && r.QoS == 1 && (old == nil || old.QoS != 1) {
+	old := s.rows.Receipts[key]
+	if r.QoS == 1 && (old == nil || old.QoS != 1) {
 		s.recent = append(s.recent, key)
 	}
 	setRow(s.rows.Receipts, s.unsaved.Receipts, key, r)
-	if r == nil || r.QoS == 2 || r.Downlink != "" {
+	if old != nil && old.QoS == 2 || r.QoS == 2 || r.Downlink != "" {
 		s.saver.Changed()
 	}
 	for ; len(s.recent) > maxRecent; s.recent = s.recent[1:] {

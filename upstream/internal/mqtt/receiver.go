@@ -106,7 +106,7 @@ func (r *receiver) plan(links *downlinkList, batch []arrival) *plan {
 	for i := range batch {
 		a := &batch[i]
 		if a.release {
-			r.state.setReceipt(a.id, nil)
+			r.state.release(a.id)
 			continue
 		}
 		l := links.matching(a.topic)
@@ -117,13 +117,13 @@ func (r *receiver) plan(links *downlinkList, batch []arrival) *plan {
 		to := r.shareOf(p, l)
 		earlier := r.state.receiptOf(a)
 		// Only QoS 2 keeps a packet id in use until it is released. The log says nothing about a receipt under a former name.
-		if earlier != nil && a.qos == 2 && (earlier.Downlink == "" || earlier.Downlink == l.name) {
+		if earlier != nil && earlier.QoS == 2 && (earlier.Downlink == "" || earlier.Downlink == l.name) {
 			if earlier.Downlink != "" {
 				r.noteDelivered(p, a) // a crash may have come before that was saved
 			}
 			continue
 		}
-		sentAgain := earlier != nil && (a.qos == 2 || a.duplicate)
+		sentAgain := earlier != nil && (earlier.QoS == 2 || a.duplicate)
 		taken := &receipt{Digest: a.digest, QoS: a.qos}
 		if m, wanted := r.judge(p, to, a, sentAgain); wanted {
 			to.sequence++
@@ -171,9 +171,11 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 	replay := r.isReplay(a, intact)
 	// The server had sent this before it could get the site's own change, which will replace it there.
 	outdated := (replay || a.queued) && to.RetainedSince(name, r.c.backlogStart)
-	if replay && (a.digest == row.Last || a.digest == row.Sent) {
+	equal := a.digest == row.Last || a.digest == row.Sent
+	if replay && equal {
 		row.Retained = true
-		if p.topics[a.topic] = row; !outdated {
+		p.topics[a.topic] = row
+		if !outdated {
 			to.Retain(a.message(name, true, r.d.localTopic), r.c.backlogStart)
 		}
 		return m, false
@@ -191,7 +193,8 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 		to.repeats[fetch.Echoed]++
 	case sentAgain:
 		to.repeats[fetch.Redelivered]++
-	case replay && intact && a.qos > 0 && row.Last != 0: // the session should have had it
+	case replay && intact && a.qos > 0 && row.Last != 0, // the session should have had it
+		equal && a.retain && r.c.version == mqtt311: // it may be a replay for an earlier connection
 		to.repeats[fetch.Replayed]++
 	case returned:
 		to.repeats[fetch.Returned]++
