@@ -11,6 +11,8 @@ type Retained interface {
 	RetainedSince(name string, logOffset int64) bool
 }
 
+var _ fetch.Retainer = localEnd{}
+
 func (l *link) Retain(a fetch.Message, logOffset int64) {
 	if l.o.Retained == nil {
 		return

@@ -66,6 +66,29 @@ func TestReleasedFiltersRevealALostSession(t *testing.T) {
 	})
 }
 
+// TestReleasedRetainedValuesAreResent has the server lose its state during the upgrade. The released table does not say
+// which values are the site's own.
+func TestReleasedRetainedValuesAreResent(t *testing.T) {
+	t.Parallel()
+	eachUpgrade(t, since(fifthRelease), func(t *testing.T, released *version, how shutdown) {
+		server, e := startBridge(t)
+		e.start(released)
+		foreign := newPublish(1, 1, "orders/mode", "the server's")
+		foreign.Retain = true
+		server.awaitSession().exchange(foreign, packets.Puback)
+		sensor := connectMQTT(t, e.mqtt, "sensor", cleanSession)
+		sensor.wait(sensor.Subscribe("orders/#", 1, nil))
+		sensor.expect("the server's")
+		sensor.wait(sensor.Publish("state/pump", 1, true, "on"))
+		server.expectRetained("state/pump")
+		e.awaitStatus("no backlog", func(s edgeStatus) bool { return s.Backlog == 0 })
+		how.stop(e.Child)
+
+		e.start(current)
+		server.expectRetained("state/pump") // the other value would come first
+	})
+}
+
 // startBridge starts an MQTT server, and returns it with an edge that fetches from it into the topic orders.
 func startBridge(t *testing.T) (*mqttServer, *edge) {
 	server := startMQTTServer(t)
@@ -87,6 +110,7 @@ type mqttServer struct {
 	address    string
 	hasSession atomic.Bool // the flag of its next CONNACK
 	subscribed chan *mqttSession
+	retained   chan string // topics
 }
 
 // An mqttSession is a connection to an mqttServer.
@@ -99,7 +123,7 @@ type mqttSession struct {
 func startMQTTServer(t *testing.T) *mqttServer {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
-	s := &mqttServer{t: t, address: listener.Addr().String(), subscribed: make(chan *mqttSession, 16)}
+	s := &mqttServer{t: t, address: listener.Addr().String(), subscribed: make(chan *mqttSession, 16), retained: make(chan string, 16)}
 	var running sync.WaitGroup
 	running.Go(func() {
 		for {
@@ -133,6 +157,9 @@ func (s *mqttServer) serve(session *mqttSession) {
 			err = (&packets.SubackPacket{FixedHeader: mqttHeader(packets.Suback), MessageID: p.MessageID, ReturnCodes: p.Qoss}).Write(session.conn)
 			s.subscribed <- session
 		case *packets.PublishPacket:
+			if p.Retain {
+				s.retained <- p.TopicName
+			}
 			err = (&packets.PubackPacket{FixedHeader: mqttHeader(packets.Puback), MessageID: p.MessageID}).Write(session.conn)
 		case *packets.PingreqPacket:
 			err = packets.NewControlPacket(packets.Pingresp).Write(session.conn)
@@ -156,6 +183,19 @@ func (s *mqttServer) awaitSession() *mqttSession {
 	case <-bounded(s.t).Done():
 		s.t.Fatal("timed out waiting for an MQTT subscription")
 		return nil
+	}
+}
+
+// expectRetained waits for the next retained message, which must have a topic.
+func (s *mqttServer) expectRetained(topic string) {
+	s.t.Helper()
+	select {
+	case got := <-s.retained:
+		if got != topic {
+			s.t.Fatalf("got a retained message to %s, want %s", got, topic)
+		}
+	case <-bounded(s.t).Done():
+		s.t.Fatalf("timed out waiting for a retained message to %s", topic)
 	}
 }
 

@@ -121,12 +121,6 @@ type Downlink interface {
 	ReportRepeats(cause Cause, messages int64)
 	// CountLooped counts messages that the driver has recognized as this edge's own.
 	CountLooped(messages int64)
-	// Retain makes a message the local retained value of its MQTT topic, without storing or delivering it. logOffset
-	// stands for its place in the log.
-	Retain(m Message, logOffset int64)
-	// RetainedSince reports whether the site itself has set or cleared the retained value of a local MQTT topic, with a
-	// message at or after a log offset.
-	RetainedSince(name string, logOffset int64) bool
 
 	Checkpoints
 	// NewTopics returns an empty set for the topics that match Subscription.Pattern.
@@ -134,6 +128,16 @@ type Downlink interface {
 	// TrackCommands returns the states of the commands from a source that continues at next, or nil if the sidecar
 	// tracks none.
 	TrackCommands(source string, next int64) Commands
+}
+
+// A Retainer is a Downlink that reaches the retained messages of the MQTT input.
+type Retainer interface {
+	// Retain makes a message the local retained value of its MQTT topic, without storing or delivering it. logOffset
+	// stands for its place in the log.
+	Retain(m Message, logOffset int64)
+	// RetainedSince reports whether the site itself has set or cleared the retained value of a local MQTT topic, with a
+	// message at or after a log offset.
+	RetainedSince(name string, logOffset int64) bool
 }
 
 // Topics has a Downlink for each upstream topic that matches a pattern. One goroutine uses it.

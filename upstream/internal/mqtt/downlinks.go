@@ -23,6 +23,7 @@ type downlink struct {
 	fetch.Downlink
 	name, filter string
 	prefixes     mqttprops.Prefixes
+	retained     fetch.Retainer // may be nil
 }
 
 // A downlinkList is the downlinks of a driver, whose filters do not overlap. It is replaced, never changed.
@@ -84,7 +85,8 @@ func (f *fetcher) Use(links []fetch.Downlink) {
 	next := &downlinkList{emptied: before.emptied}
 	for _, l := range links {
 		s := l.Subscription()
-		next.all = append(next.all, &downlink{l, s.Name, s.From, mqttprops.Prefixes{Remove: s.RemovePrefix, Add: s.AddPrefix}})
+		retained, _ := l.(fetch.Retainer)
+		next.all = append(next.all, &downlink{l, s.Name, s.From, mqttprops.Prefixes{Remove: s.RemovePrefix, Add: s.AddPrefix}, retained})
 	}
 	slices.SortFunc(next.all, func(a, b *downlink) int { return strings.Compare(a.name, b.name) })
 	if len(links) == 0 && len(before.all) > 0 {

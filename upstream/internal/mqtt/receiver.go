@@ -170,13 +170,13 @@ func (r *receiver) judge(p *plan, to *share, a *arrival, sentAgain bool) (m fetc
 	name, row, intact := to.prefixes.Apply(a.topic), r.topicOf(p, a), r.intact[to.filter]
 	replay := r.isReplay(a, intact)
 	// The server had sent this before it could get the site's own change, which will replace it there.
-	outdated := (replay || a.queued) && to.RetainedSince(name, r.c.backlogStart)
+	outdated := (replay || a.queued) && to.retained != nil && to.retained.RetainedSince(name, r.c.backlogStart)
 	equal := a.digest == row.Last || a.digest == row.Sent
 	if replay && equal {
 		row.Retained = true
 		p.topics[a.topic] = row
-		if !outdated {
-			to.Retain(a.message(name, true, r.d.localTopic), r.c.backlogStart)
+		if !outdated && to.retained != nil {
+			to.retained.Retain(a.message(name, true, r.d.localTopic), r.c.backlogStart)
 		}
 		return m, false
 	}
