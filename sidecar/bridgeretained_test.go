@@ -156,7 +156,7 @@ func TestReplaySetsAValueThatIsMissingAndDeliversNothing(t *testing.T) {
 
 func TestRefusedValuesAreReportedAndHoldUpNoOthers(t *testing.T) {
 	fixture.Slow(t)
-	for name, denial := range map[string]mqtttest.Verdict{"reason code": {Code: 0x87}, "closed connection": {Close: true}} {
+	for name, denial := range map[string]mqtttest.Verdict{"reason code": {Code: 0x87}, "closed connection": {Close: true}, "silence": {Ignore: true}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				server := mqtttest.Start(t, network, mqtttest.Config{Delay: 100 * time.Millisecond})

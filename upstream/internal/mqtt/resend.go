@@ -21,8 +21,8 @@ const (
 	rateAWS     = 50 // values per second, which is half of what AWS IoT allows
 	// maxReplayWait bounds the wait for the server's own retained messages.
 	maxReplayWait = 30 * time.Second
-	// maxCloses is how often a server may close the connection at a value, before that is left out.
-	maxCloses = 2
+	// maxCloses is how many connections may end at a value, by the server's close or its silence, before that is left out.
+	maxCloses = 3
 	// maxCurrent bounds resend.current. The input cannot retain more values.
 	maxCurrent = 1 << 19
 )
@@ -119,10 +119,13 @@ func (r *resender) run() {
 	for m := range r.d.Ledger().Local().Retained() {
 		m.Properties = message.AppendProperty(m.Properties, forward.PropertyEdge, r.d.Ledger().Edge())
 		p, err := r.d.encode(m, &r.c.limits, nil)
-		if err != nil || !p.retain { // the first message has had the same fate, which is reported
+		if err != nil && r.lacks(&p) {
+			r.settle(p.topic, &forward.Slot{Status: forward.Refused, Err: err})
+		}
+		if err != nil || !p.retain { // a server without retained messages has its own notice
 			continue
 		}
-		// A value at which the server has closed a connection goes alone, so that no other is blamed.
+		// A value at which a connection has ended goes alone, so that no other is blamed.
 		if r.closesAt(p.topic) > 0 {
 			if !r.send(batch) || !r.send([]publication{p}) {
 				return
@@ -157,7 +160,7 @@ func (r *resender) closesAt(topic string) int {
 	return r.closes[topic]
 }
 
-// lacks reports whether the server needs a value. The caller holds the turn.
+// lacks reports whether the server needs a value. That holds for as long as the caller has the turn.
 func (r *resender) lacks(p *publication) bool {
 	row := r.state.topic(p.topic)
 	inBacklog := p.logOffset >= r.c.backlogStart && (p.logOffset > row.Offset || row == topicRow{})
@@ -211,7 +214,7 @@ func (r *resender) publish(batch []publication) (sent []*publication, outcomes [
 func (r *resender) settle(topic string, s *forward.Slot) bool {
 	r.state.mu.Lock()
 	defer r.state.mu.Unlock()
-	if _, closed := errors.AsType[*forward.ClosedError](s.Err); closed {
+	if _, closed := errors.AsType[*forward.ClosedError](s.Err); closed || errors.Is(s.Err, forward.ErrUnanswered) {
 		r.closes[topic]++
 	}
 	if s.Status == forward.Refused || s.Status == forward.Unknown && r.closes[topic] >= maxCloses {
