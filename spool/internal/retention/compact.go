@@ -134,7 +134,7 @@ func (m *Manager) compactLocked(urgent bool) (progress bool) {
 	progress, err := m.compactStep(p.deficit, p.urgent)
 	stuck := func() bool { return !progress && lack > 0 && m.blockedByNeeds() }
 	cursors, saving := m.queues.Cursors(), false
-	if p.shortage > 0 && stuck() && cursors.Unsaved() > 0 && !cursors.DiskFull() { // a failed save asks for the next pass at once
+	if stuck() && cursors.Unsaved() > 0 && !cursors.DiskFull() { // a failed save asks for the next pass at once
 		saving = errors.Is(m.saveCursors(), errSavePending)
 		if !saving {
 			m.updateNeeds()

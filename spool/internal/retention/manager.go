@@ -244,6 +244,7 @@ func (m *Manager) Pass(ctx context.Context) {
 	m.retireExpired()
 	m.shrinkToLimit()
 	m.compact(ctx)
+	m.shrinkToLimit() // compaction may have saved the cursors
 	m.checkDisk()
 	m.hideExpiredByTopic()
 	if err := m.segments.Reap(); err != nil {
