@@ -63,7 +63,14 @@ func (s *scenario) manageEdge() {
 	}
 	overlay := tempFile(s.t, "overlay.yaml", budgetOverlay(10))
 	record("edge apply --edges shop-* --dry-run", overlay)
-	record("edge apply --edges shop-* --wave 2 --allow-drop --yes", overlay)
+	const apply = "edge apply --edges shop-* --wave 2 --allow-drop --yes"
+	record(apply, overlay)
+	// The command can return just before the core marks the roll-out as finished, so 'edge rollouts' shows that field.
+	delete(s.seen, "sluice "+apply+" --json $.finished")
+	await(s.t, "the end of the roll-out", func() bool {
+		listed := decode[[]struct{ Finished bool }](s.t, s.version.run(s.t, "edge", "rollouts", "--json", "-c", c.config))
+		return listed[0].Finished || !s.version.includes(fifthRelease) // earlier ones lack the field
+	})
 	record("edge apply --edges shop-* --no-wait --yes", tempFile(s.t, "overlay.yaml", unfitOverlay))
 	await(s.t, "the stop of the roll-out", func() bool { return c.rollouts(s.version)[0].Stop.Edge == "shop-1" })
 	control := c.control()
