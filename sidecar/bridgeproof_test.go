@@ -92,7 +92,8 @@ func TestOnlyACountedEchoIsDroppedWhereAServerIgnoresNoLocal(t *testing.T) {
 			server.Send(out.Bytes())
 		}
 		time.Sleep(settleTime)
-		if b.wantNoReport(); len(b.commands()) != 1 || b.downlink().Looped != 1 {
+		b.wantNoReport()
+		if len(b.commands()) != 1 || b.downlink().Looped != 1 {
 			t.Errorf("got %q and %+v", b.commands(), b.downlink())
 		}
 	})

@@ -30,7 +30,8 @@ func TestServerThatHasLostItsStateGetsTheSitesOwnValues(t *testing.T) {
 				b := c.newBridge(1, filter)
 				b.options.AddPrefix = "site/"
 				b.change = func(s *setup) {
-					if s.Lanes[0].Filter = "MQTT_TOPIC <> 'private' AND MQTT_CLIENT IS NOT NULL"; filter == "" {
+					s.Lanes[0].Filter = "MQTT_TOPIC <> 'private' AND MQTT_CLIENT IS NOT NULL"
+					if filter == "" {
 						s.Downlinks = nil
 					}
 				}
@@ -148,7 +149,8 @@ func TestReplaySetsAValueThatIsMissingAndDeliversNothing(t *testing.T) {
 		b.start()
 		time.Sleep(settleTime)
 		b.client("#").want("cmd/large "+large, "cmd/live 1")
-		if b.wantNoReport(); len(b.commands()) != 2 {
+		b.wantNoReport()
+		if len(b.commands()) != 2 {
 			t.Errorf("got %d commands, want 2", len(b.commands()))
 		}
 	})
@@ -187,7 +189,8 @@ func TestRefusedValuesAreReportedAndHoldUpNoOthers(t *testing.T) {
 				}
 				server.Configure(func(c *mqtttest.Config) { c.Judge = nil })
 				local.retain(1, "denied", "allowed")
-				if time.Sleep(settleTime); b.problem("mqtt-retained-refused") != "" {
+				time.Sleep(settleTime)
+				if b.problem("mqtt-retained-refused") != "" {
 					t.Error("the problem stays")
 				}
 			})
@@ -223,7 +226,8 @@ func TestBothEndsHaveTheNewestValuesAfterRandomFaults(t *testing.T) {
 					}
 					time.Sleep(time.Duration(rng.ExpFloat64()*rng.ExpFloat64()*500) * time.Millisecond)
 				}
-				if time.Sleep(reconnectTime); c.version == "3.1.1" { // only a replay shows which messages are retained
+				time.Sleep(reconnectTime)
+				if c.version == "3.1.1" { // only a replay shows which messages are retained
 					b.cutLink()
 					time.Sleep(reconnectTime)
 				}

@@ -82,6 +82,7 @@ var neighbours = map[string][]string{
 	"internal/delivery/lanerule":          {"broker/filter"},
 	"internal/rocketmq/handler":           {"remoting"},
 	"internal/delivery/httpforward":       {"internal/net/link"},
+	"internal/text/passwd":                {"internal/text/textfile"},
 	"internal/props/mqttprops":            {"internal/props/httpprops", "protocol/message"},
 	"internal/delivery/httpapi":           {"internal/props/httpprops", "internal/props/origin", "protocol/message"},
 	"internal/delivery/template":          {"internal/props/origin", "protocol/cargo", "protocol/message"},

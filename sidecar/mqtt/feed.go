@@ -173,7 +173,8 @@ func (d *Door) publicationOf(f Feed, m *message.Message, bridged bool) (p public
 	}
 	p.Command = newCommand(&d.o, tracking.StampOf(m.Properties), d.o.Expiry.WithStream(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)))
 	if routes := d.settings.Load().Routes; !bridged && (!validName(p.Name) || topicOf(routes, p.Name) != f.Topic) {
-		if p.Name, p.Fed = f.nameFor(m.Properties), true; !f.mayUse(routes, p.Name) {
+		p.Name, p.Fed = f.nameFor(m.Properties), true
+		if !f.mayUse(routes, p.Name) {
 			p.Name = ""
 		}
 	}

@@ -195,7 +195,8 @@ func (p *publication) takeStored(props []byte) {
 	for _, u := range append(listed, others...) {
 		p.User = append(p.User, userProperty{Key: strings.TrimPrefix(u.Key, mqttprops.User), Val: u.Value})
 	}
-	if p.Lifetime = uint32(f.Expiry); f.UTF8 && utf8.Valid(p.Payload) {
+	p.Lifetime = uint32(f.Expiry)
+	if f.UTF8 && utf8.Valid(p.Payload) {
 		p.Format = 1
 	}
 	p.Name, p.Payload, p.retain = f.Topic, f.Payload(p.Payload), f.Retain

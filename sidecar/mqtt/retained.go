@@ -196,7 +196,8 @@ func (d *Door) retainIfRoom(p *publication, client string) {
 		d.warn(errRetainedFull.text, "topic", p.Name)
 		p = &publication{Name: p.Name}
 	}
-	if d.retained.set(p, client); d.retained.pressing() {
+	d.retained.set(p, client)
+	if d.retained.pressing() {
 		d.saveRetained()
 	}
 }

@@ -55,7 +55,8 @@ func (l *listener) read() {
 	for packet, err := packets.ReadPacket(l.conn); err == nil; packet, err = packets.ReadPacket(l.conn) {
 		if p, ok := packet.(*packets.PublishPacket); ok {
 			l.mu.Lock()
-			if l.lines = append(l.lines, p.TopicName+" "+string(p.Payload)); p.Retain {
+			l.lines = append(l.lines, p.TopicName+" "+string(p.Payload))
+			if p.Retain {
 				l.retained[p.TopicName] = string(p.Payload)
 			}
 			l.mu.Unlock()
@@ -69,7 +70,8 @@ func (l *listener) upTo(last string) (lines []string) {
 	await(l.t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if lines = slices.Clone(l.lines); !slices.Contains(lines, last) {
+		lines = slices.Clone(l.lines)
+		if !slices.Contains(lines, last) {
 			return fmt.Errorf("%q is not among %q", last, lines)
 		}
 		return nil
@@ -180,7 +182,8 @@ func runBridge(t *testing.T, serverKind, version string, want *bridgeOutcome) (g
 func awaitRetained(t *testing.T, address string, count int, want map[string]string) (got map[string]string) {
 	t.Helper()
 	await(t, func() error {
-		if got = retainedAt(t, address); len(got) != count || want != nil && !maps.Equal(got, want) {
+		got = retainedAt(t, address)
+		if len(got) != count || want != nil && !maps.Equal(got, want) {
 			return fmt.Errorf("got the retained values %q, want %d: %q", got, count, want)
 		}
 		return nil

@@ -9,12 +9,13 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
+
+	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
 const (
@@ -85,17 +86,12 @@ func (h *Hash) sumOf(password string) []byte {
 
 // ReadFile returns the hashes of a password file, by user.
 func ReadFile(path string) (map[string]string, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = file.Close() }()
-	text, err := io.ReadAll(io.LimitReader(file, maxFile+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(text) > maxFile {
+	if info, err := os.Stat(path); err == nil && info.Size() > maxFile {
 		return nil, fmt.Errorf("%s is larger than %d MiB", path, maxFile>>20)
+	}
+	text, err := textfile.Read(path)
+	if err != nil {
+		return nil, err
 	}
 	hashes, err := parseFile(string(text))
 	if err != nil {
@@ -108,7 +104,7 @@ func ReadFile(path string) (map[string]string, error) {
 // input without users admits everyone.
 func parseFile(text string) (map[string]string, error) {
 	hashes := map[string]string{}
-	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
+	for i, line := range strings.Split(text, "\n") {
 		name, hash, isEntry := strings.Cut(line, ":")
 		if !isEntry || strings.HasPrefix(line, "#") {
 			continue

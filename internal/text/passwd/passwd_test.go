@@ -2,8 +2,11 @@ package passwd
 
 import (
 	"maps"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 // mosquitto_passwd 2.0.11 has made these of the password "secret".
@@ -38,7 +41,9 @@ func TestUnusableHashesAreNoPasswords(t *testing.T) {
 }
 
 func TestParseFile(t *testing.T) {
-	got, err := parseFile("\ufeff# note: old\r\n\r\n a b :" + pbkdf2Hash + " \r\nno entry\nü:" + sha512Hash)
+	path := filepath.Join(t.TempDir(), "passwd")
+	fixture.WriteFile(t, path, "\ufeff# note: old\r\n\r\n a b :"+pbkdf2Hash+" \r\nno entry\nü:"+sha512Hash)
+	got, err := ReadFile(path)
 	if want := map[string]string{"a b": pbkdf2Hash, "ü": sha512Hash}; err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v and %v", got, err)
 	}

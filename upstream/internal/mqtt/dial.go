@@ -93,7 +93,8 @@ func (d *Driver) negotiate(ctx context.Context, s *server) (*connection, error) 
 			return d.dial(ctx, s, mqtt311, 0)
 		}
 		silent := errors.Is(err, errNoConnack) || errors.Is(err, forward.ErrUnanswered)
-		if s.accepted5 = s.accepted5 || err == nil; s.accepted5 || !silent {
+		s.accepted5 = s.accepted5 || err == nil
+		if s.accepted5 || !silent {
 			return c, err
 		}
 		if c, err = d.dial(ctx, s, mqtt311, 0); err != nil {
@@ -102,7 +103,8 @@ func (d *Driver) negotiate(ctx context.Context, s *server) (*connection, error) 
 			}
 			return nil, err
 		}
-		if s.silences++; s.silences >= silentRounds {
+		s.silences++
+		if s.silences >= silentRounds {
 			c.lifetime = silentLifetime
 			return c, nil
 		}
@@ -172,7 +174,8 @@ func (d *Driver) handshake(c *connection, conn net.Conn, v version) (err error) 
 		c.maxID, c.window = idsQoS2, min(c.window, idsQoS2)
 	}
 	state := d.state.Load()
-	if intact := state.resume(c.persistent && c.sessionPresent, d.keepsRetained()); asked.subscribes {
+	intact := state.resume(c.persistent && c.sessionPresent, d.keepsRetained())
+	if asked.subscribes {
 		c.session = newSession(d, c, state, intact)
 	}
 	return nil
@@ -183,7 +186,8 @@ func (d *Driver) restartSession(ctx context.Context, old *connection) (*connecti
 	old.close(errReset)
 	d.endsSession = true
 	clean, err := d.dial(ctx, old.server, old.version, 0)
-	if d.endsSession = false; err != nil {
+	d.endsSession = false
+	if err != nil {
 		return nil, err
 	}
 	clean.close(errReset)

@@ -193,7 +193,11 @@ func (r *request) publishInTurn(p *publication, slot int) error {
 		r.d.retaining.Notify()
 	}
 	if c.session.mayEcho(p.topic) {
-		r.unsaved, p.echo = true, echoDigest(digestOf(p.topic, p.payload), p.id)
+		sum := p.value
+		if !p.retain {
+			sum = digestOf(p.topic, p.payload)
+		}
+		r.unsaved, p.echo = true, echoDigest(sum, p.id)
 		state.changeTopic(p.topic, func(row *topicRow) { row.Echoed = true })
 		state.echoes.awaitRoom(r.ctx)
 	}

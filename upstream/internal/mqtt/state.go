@@ -79,7 +79,8 @@ func openState(where forward.Storage, log *slog.Logger) (*sessionState, error) {
 		copyRows(s.rows.Filters, saved.Filters)
 		copyRows(s.rows.Receipts, saved.Receipts)
 		copyRows(s.rows.Topics, saved.Topics)
-		if s.rows.Session = saved.Session; saved.Session != nil && saved.Session.Resend {
+		s.rows.Session = saved.Session
+		if saved.Session != nil && saved.Session.Resend {
 			s.resend = newResend()
 		}
 		s.restoreReceipts()
@@ -171,7 +172,8 @@ func (s *sessionState) resume(present, keepsRetained bool) (intact map[string]bo
 
 func (s *sessionState) setSessionLocked(resend bool) {
 	s.rows.Session, s.resend = &sessionRow{resend}, nil
-	if s.unsaved.Session = s.rows.Session; resend {
+	s.unsaved.Session = s.rows.Session
+	if resend {
 		s.resend = newResend()
 		clear(s.refused)
 	}

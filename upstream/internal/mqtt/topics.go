@@ -117,7 +117,8 @@ func (s *sessionState) noteRetained(topic string, value digest) {
 		return
 	}
 	s.changeTopic(topic, func(row *topicRow) {
-		if row.Last = value; row.Sent == value {
+		row.Last = value
+		if row.Sent == value {
 			row.Sent = 0
 		}
 	})
