@@ -124,7 +124,7 @@ func (t *RouteTable) Repeat(cluster, name, addr string, sum uint64, conn Conn, n
 	if sum == 0 || b == nil || b.sum != sum || l == nil || l.name != name || l.id != masterID {
 		return false
 	}
-	l.conn, l.seen = conn, now
+	l.conn, l.seen = l.newerConn(conn), now
 	return true
 }
 
@@ -262,9 +262,18 @@ func (t *RouteTable) setLiveLocked(me member, r *Registration, now time.Time) {
 		timeout = t.o.BrokerTimeout
 	}
 	*l = liveBroker{
-		name: r.Name, id: r.ID, conn: r.Conn, seen: now, timeout: min(timeout, maxBrokerTimeout),
+		name: r.Name, id: r.ID, conn: l.newerConn(r.Conn), seen: now, timeout: min(timeout, maxBrokerTimeout),
 		version: r.Version, haAddr: r.HAAddr, filters: filters,
 	}
+}
+
+// newerConn returns the connection with which a registration ends, once it has also come over c. A name server that was
+// frozen reads the connections that a broker has given up meanwhile in any order, and then finds them closed.
+func (l *liveBroker) newerConn(c Conn) Conn {
+	if l.conn != nil && l.conn.ID() > c.ID() {
+		return l.conn
+	}
+	return c
 }
 
 // Touch notes that a broker is alive (requests 904 and 322); nothing happens

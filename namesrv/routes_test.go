@@ -353,6 +353,23 @@ func TestLateFarewell(t *testing.T) {
 
 // TestExpireClosesIdleConnectionsOnly: one process may register several brokers
 // by one connection.
+func TestGivenUpConnectionDoesNotUnregisterALiveMaster(t *testing.T) {
+	rt, live, givenUp := NewRouteTable(RouteOptions{}), &fakeConn{id: 2}, &fakeConn{id: 1}
+	first, late := master(live), master(givenUp)
+	first.Complete, first.Sum = true, 7
+	mustRegister(t, rt, first)
+	if !rt.Repeat(late.Cluster, late.Name, late.Addr, 7, givenUp, time.Now()) {
+		t.Fatal("the repeat is not recognized")
+	}
+	mustRegister(t, rt, late)
+	if lost := rt.ConnClosed(givenUp); len(lost) > 0 {
+		t.Errorf("the old connection takes %v with it", lost)
+	}
+	if lost := rt.ConnClosed(live); len(lost) != 1 {
+		t.Errorf("the live connection takes %v with it", lost)
+	}
+}
+
 func TestExpireClosesIdleConnectionsOnly(t *testing.T) {
 	rt := NewRouteTable(RouteOptions{})
 	conn := &fakeConn{id: 1}

@@ -11,13 +11,18 @@ import (
 )
 
 const (
-	queuesA = `{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":2}`
-	queuesB = `{"brokerName":"b","perm":6,"readQueueNums":2,"writeQueueNums":1}`
-	both    = `{"queueDatas":[` + queuesB + `,` + queuesA + `]}`
-	oneAway = `{"queueDatas":[` + queuesB + `],"absentQueueDatas":[` + queuesA + `]}`
-	onlyB   = `{"queueDatas":[` + queuesB + `]}`
-	allAway = `{"absentQueueDatas":[` + queuesA + `,` + queuesB + `]}`
-	static  = `{"queueDatas":[` + queuesA + `,` + queuesB + `],"topicQueueMappingByBroker":{
+	queuesA   = `{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":2}`
+	queuesB   = `{"brokerName":"b","perm":6,"readQueueNums":2,"writeQueueNums":1}`
+	masterA   = `{"brokerName":"a","brokerAddrs":{"0":"a:1"}}`
+	masterB   = `{"brokerName":"b","brokerAddrs":{"0":"b:1"}}`
+	slaveB    = `{"brokerName":"b","brokerAddrs":{"1":"b:2"}}`
+	both      = `{"queueDatas":[` + queuesB + `,` + queuesA + `],"brokerDatas":[` + masterA + `,` + masterB + `]}`
+	oneAway   = `{"queueDatas":[` + queuesB + `],"absentQueueDatas":[` + queuesA + `],"brokerDatas":[` + masterB + `]}`
+	onlyB     = `{"queueDatas":[` + queuesB + `],"brokerDatas":[` + masterB + `]}`
+	oneMaster = `{"queueDatas":[` + queuesB + `,` + queuesA + `],"brokerDatas":[` + masterA + `,` + slaveB + `]}`
+	noMaster  = `{"queueDatas":[` + queuesB + `],"brokerDatas":[` + slaveB + `]}`
+	allAway   = `{"absentQueueDatas":[` + queuesA + `,` + queuesB + `]}`
+	static    = `{"queueDatas":[` + queuesA + `,` + queuesB + `],"topicQueueMappingByBroker":{
 		"a":{"epoch":1,"totalQueues":3,"currIdMap":{"0":0,"2":1}},"b":{"epoch":2,"totalQueues":3,"currIdMap":{"0":0}}}}`
 )
 

@@ -151,20 +151,35 @@ func (s *Servers) Find(ctx context.Context, call Call, rate Rating) (Response, e
 	return best, nil
 }
 
-// Route returns a topic's route, which call requests: the one with the most brokers, and then with the fewest that
-// are away. A rejection is returned both as the response and as its *protocol.Error.
+// Route returns a topic's route, which call requests; see rateRoute. A rejection is returned both as the response and
+// as its *protocol.Error.
 func (s *Servers) Route(ctx context.Context, topic string, call Call) (*Route, Response, error) {
 	resp, err := s.Find(ctx, call, func(resp *protocol.Command) (int, bool) {
 		r, err := Decode(topic, resp)
 		if err != nil {
 			return -1, false
 		}
-		away := len(r.Data.AbsentQueueDatas)
-		return len(r.Brokers)<<16 - away, len(r.Brokers) > 0 && away == 0
+		return rateRoute(r)
 	})
 	if err != nil {
 		return nil, resp, err
 	}
 	r, err := Decode(topic, resp.Command)
 	return r, resp, err
+}
+
+// rateRoute prefers a route that has a master, then the one with the most brokers, then the one with the most masters,
+// and then the one with the fewest brokers that are away. It is sufficient if each of its brokers has a master.
+func rateRoute(r *Route) (rank int, sufficient bool) {
+	const most = 1<<10 - 1 // of each count, so that the rank fits 32 bits
+	masters := 0
+	for _, b := range r.Brokers {
+		if b.Address != "" {
+			masters++
+		}
+	}
+	for _, count := range [...]int{min(masters, 1), len(r.Brokers), masters, len(r.Data.QueueDatas)} {
+		rank = rank*(most+1) + min(count, most)
+	}
+	return rank, masters > 0 && masters == len(r.Brokers)
 }
