@@ -73,6 +73,24 @@ func TestLeaseDoesNotHideAnAcknowledgementLostInACrash(t *testing.T) {
 	})
 }
 
+func TestHeartbeatsDoNotRenewTheDeliveryOfACrashedEndpoint(t *testing.T) {
+	fixture.Slow(t)
+	for _, ordered := range []bool{false, true} {
+		simulate(t, func(t *testing.T) {
+			e := start(t, t.TempDir(), nil)
+			e.createTopic("T", 1)
+			e.fill("T", 0, 3, "")
+			crashed := connect(t, e.addr)
+			wantBodies(t, "the lost response", crashed.popLeased(ordered, "first").messages, numbered(0, 3))
+			crashed.leave()
+			e.renewFor(50 * time.Second)
+			wantBodies(t, "within the term", e.popLeased(ordered, "second").messages, nil)
+			e.renewFor(30 * time.Second)
+			wantBodies(t, "after it", e.popLeased(ordered, "second").messages, numbered(0, 3))
+		})
+	}
+}
+
 func TestLeaseOfADeliveryIsBounded(t *testing.T) {
 	fixture.Slow(t)
 	withLeasedPop(t, func(t *testing.T, e *engine, ordered bool, _ popped) {

@@ -1,11 +1,16 @@
 package pop
 
 import (
+	"cmp"
 	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/rocketmq/popext"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 const (
@@ -24,21 +29,43 @@ const (
 
 // A lease keeps the messages of one push consumer invisible while it runs. Its heartbeats, pops and
 // acknowledgements renew it, through any endpoint. A nil lease belongs to a pop with a fixed invisible time.
+//
+// When the consumer's connection breaks, a new lease takes over its name. The old one is then in doubt: a response may
+// be lost, so only the acknowledgements of its own deliveries renew it.
 type lease struct {
-	name         string
-	clock        clock
-	renewed, end atomic.Int64 // ms by the clock
+	name  string
+	clock clock
+	*term
+	began      int64
+	doubtUntil atomic.Int64            // 0 unless it is in doubt
+	carriers   map[*remoting.Conn]bool // of its pops; guarded by leaseTable.mu
 }
+
+// A term is how long a consumer counts as running. All its leases share it. Times are in ms by the clock.
+type term struct{ renewed, end atomic.Int64 }
 
 func leaseName(group string, client []byte) string { return group + " " + string(client) }
 
 func (l *lease) renew() {
-	if l != nil {
-		now := l.clock.now()
-		l.renewed.Store(now)
-		l.end.Store(now + leaseTerm.Milliseconds())
+	if l == nil {
+		return
+	}
+	now := l.clock.now()
+	l.renewed.Store(now)
+	l.end.Store(now + leaseTerm.Milliseconds())
+	if l.doubtUntil.Load() != 0 {
+		l.doubtUntil.Store(now + leaseTerm.Milliseconds())
 	}
 }
+
+// until returns when the lease ends unless it is renewed.
+func (l *lease) until() int64 {
+	end := l.end.Load()
+	return min(end, cmp.Or(l.doubtUntil.Load(), end))
+}
+
+// sharesTerm reports whether l, which may be nil, is of the same consumer as another lease.
+func (l *lease) sharesTerm(other *lease) bool { return l != nil && l.term == other.term }
 
 // limitIn returns the time, d from now, at which a delivery ends although its lease lasts.
 func (l *lease) limitIn(d time.Duration) int64 {
@@ -53,7 +80,7 @@ func (l *lease) remaining(limit int64) time.Duration {
 	if l == nil {
 		return 0
 	}
-	return time.Duration(min(l.end.Load(), limit)-l.clock.now()) * time.Millisecond
+	return time.Duration(min(l.until(), limit)-l.clock.now()) * time.Millisecond
 }
 
 // savedName returns the name under which the next start continues the lease. A crash loses the last
@@ -63,7 +90,7 @@ func (l *lease) savedName(final bool) string {
 	switch {
 	case l == nil:
 		return ""
-	case final || strings.HasPrefix(l.name, afterCrash):
+	case final && l.doubtUntil.Load() == 0 || strings.HasPrefix(l.name, afterCrash):
 		return l.name
 	}
 	return afterCrash + l.name
@@ -78,8 +105,8 @@ type leaseTable struct {
 
 func newLeaseTable(c clock) *leaseTable { return &leaseTable{clock: c, byName: map[string]*lease{}} }
 
-// grant begins or renews a lease. It returns nil for an empty name.
-func (t *leaseTable) grant(name string) *lease {
+// grant begins or renews a lease, for a pop over a connection, which may be nil. It returns nil for an empty name.
+func (t *leaseTable) grant(name string, carrier *remoting.Conn) *lease {
 	if name == "" {
 		return nil
 	}
@@ -87,18 +114,48 @@ func (t *leaseTable) grant(name string) *lease {
 	defer t.mu.Unlock()
 	l := t.byName[name]
 	if l == nil {
-		l = &lease{name: name, clock: t.clock}
-		t.byName[name] = l
+		l = t.beginLocked(name, new(term))
+	}
+	if carrier != nil {
+		l.carriers[carrier] = true
 	}
 	l.renew()
 	return l
 }
 
-// find returns a lease, or nil.
-func (t *leaseTable) find(name string) *lease {
+func (t *leaseTable) beginLocked(name string, shared *term) *lease {
+	t.byName[name] = &lease{name: name, clock: t.clock, term: shared, began: t.clock.now(), carriers: map[*remoting.Conn]bool{}}
+	return t.byName[name]
+}
+
+// review returns the lease that a request names, or nil. It first replaces one whose connection has broken; see popext.Broken.
+func (t *leaseTable) review(name string, req *protocol.Command) *lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.byName[name]
+	l, now := t.byName[name], t.clock.now()
+	if l == nil {
+		return nil
+	}
+	ago, broken := millisField(req, popext.Broken)
+	broken = broken && l.began < now-ago
+	for carrier := range l.carriers {
+		broken = broken || carrier.Closed()
+	}
+	if !broken {
+		return l
+	}
+	l.doubtUntil.Store(now + leaseTerm.Milliseconds())
+	l.carriers = nil
+	return t.beginLocked(name, l.term)
+}
+
+// dismiss notes that the endpoint at a connection has ended its part in a lease, which may be nil, in order.
+func (t *leaseTable) dismiss(l *lease, carrier *remoting.Conn) {
+	if l != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		delete(l.carriers, carrier)
+	}
 }
 
 // expire forgets the leases that have been over for a term.
@@ -120,7 +177,7 @@ func (s *Service) endLease(l *lease, after int64) {
 	}
 	s.inflight.reschedule(l)
 	for p, o := range s.orders.leased() {
-		if o.lease == l {
+		if o.lease.sharesTerm(l) {
 			s.freed(p)
 		}
 	}
@@ -131,8 +188,8 @@ func (t *inflight) reschedule(l *lease) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range t.checks {
-		if c.lease == l && c.at != notInAgenda {
-			t.moveLocked(c, min(c.due, t.now()+l.remaining(c.limit)))
+		if c.lease.sharesTerm(l) && c.at != notInAgenda {
+			t.moveLocked(c, min(c.due, t.now()+c.lease.remaining(c.limit)))
 		}
 	}
 }

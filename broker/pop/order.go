@@ -98,7 +98,7 @@ func (o *order) blockedUntil(attempt []byte) (until int64) {
 // visible returns when the messages are visible whose time has not been changed.
 func (o *order) visible() int64 {
 	if o.lease != nil {
-		return min(o.lease.end.Load(), o.limit)
+		return min(o.lease.until(), o.limit)
 	}
 	return o.popped + o.Invisible
 }

@@ -73,7 +73,7 @@ func openOrders(fsys segment.FS, path string, log *slog.Logger, now time.Time, c
 				continue
 			}
 			o.next = committed(p)
-			o.lease = leases.grant(o.Lease)
+			o.lease = leases.grant(o.Lease, nil)
 			o.limit = o.lease.limitIn(longestRestored)
 			o.reached(o.next)
 			t.set(p, o)

@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -70,7 +71,9 @@ func (t *taker) repeatChecks() (batches []batch) {
 			continue
 		}
 		c.repeated = true
-		c.lease.renew()
+		if c.lease != nil { // the new response ends any doubt
+			c.lease = cmp.Or(t.leases.grant(t.want.lease, t.want.from), c.lease)
+		}
 		t.inflight.moveLocked(c, t.inflight.now()+time.Duration(t.want.invisible)*time.Millisecond)
 		t.inflight.touchLocked(c)
 		batches = append(batches, batch{place: c.lane.place, start: c.start, popTime: c.popped, offsets: c.unacknowledged()})
@@ -83,7 +86,7 @@ func (t *taker) repeatOrders() (batches []batch) {
 		l := t.lock(p)
 		committed, _ := t.Offsets.Query(p.topic, p.group, p.queue)
 		if o := t.orderAt(p, committed); o.repeatedBy(t.want.attempt) {
-			o = o.repeat(t.clock.now(), t.want.invisible, t.leases.grant(t.want.lease))
+			o = o.repeat(t.clock.now(), t.want.invisible, t.leases.grant(t.want.lease, t.want.from))
 			t.orders.set(p, o)
 			batches = append(batches, batch{p, committed, o.PopTime, o.unacknowledged(), o})
 		}

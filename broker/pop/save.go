@@ -116,7 +116,7 @@ func (k *keeper) restoreLocked(id int64, row *checkRow, wall, committed int64) b
 	if k.checks[d] != nil {
 		return false
 	}
-	wait, held := row.remaining(wall), k.leases.grant(row.Lease)
+	wait, held := row.remaining(wall), k.leases.grant(row.Lease, nil)
 	k.addLocked(&check{
 		delivery: d, due: k.inflight.now() + time.Duration(max(wait, 0))*time.Millisecond, end: row.End,
 		offsets: kept, left: 1<<len(kept) - 1, row: id, saved: loaded,

@@ -318,7 +318,7 @@ func (topic poppedFrom) MatchProperties(properties []byte) bool {
 // hide takes the messages of k from the queue for a time: with a check point, or as the
 // order that the group works on.
 func (t *taker) hide(l *lane, k *taken, before *order, next int64) bool {
-	w, held := t.want, t.leases.grant(t.want.lease)
+	w, held := t.want, t.leases.grant(t.want.lease, t.want.from)
 	if w.ordered {
 		k.order = before.follow(w.attempt, t.popTime, t.clock.now(), w.invisible, k.offsets, k.start)
 		k.order.setLease(held)

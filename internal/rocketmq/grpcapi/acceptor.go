@@ -135,7 +135,7 @@ func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, e
 			return conn, errors.New("not HTTP/2: this port is for RocketMQ 5's gRPC clients; remoting clients use the name server's")
 		}
 	}
-	conn.login = login
+	conn.login, conn.stopping = login, serving
 	return conn, nil
 }
 
@@ -167,6 +167,17 @@ type clientConn struct {
 	written       atomic.Int64
 	release       func()
 	login         *prelogin.Entry
+
+	stopping context.Context // ends when the server stops; nil until HTTP/2 has begun
+	calls    atomic.Int64
+	end      atomic.Pointer[connEnd] // nil while it is open
+}
+
+// A connEnd says when a connection was closed.
+type connEnd struct {
+	at time.Time
+	// isBreak is false at a stop of the server, and for a proxy such as nginx, which opens a connection for each call.
+	isBreak bool
 }
 
 func newClientConn(conn, socket net.Conn, release func()) *clientConn {
@@ -193,6 +204,7 @@ func (c *clientConn) Write(p []byte) (int, error) {
 
 func (c *clientConn) Close() error {
 	c.release()
+	c.end.CompareAndSwap(nil, &connEnd{time.Now(), c.calls.Load() > 1 && c.stopping.Err() == nil})
 	return c.Conn.Close()
 }
 

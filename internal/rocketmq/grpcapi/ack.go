@@ -7,7 +7,22 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
 )
+
+// pops returns the session as a sender of the requests about its client's deliveries.
+func (s *session) pops() popclient.Requester { return s.requestAt }
+
+func parseHandle(topic, group, handle string) (*popclient.Delivery, error) {
+	if err := checkGroup(group); err != nil {
+		return nil, err
+	}
+	d, ok := popclient.ParseHandle(topic, group, handle)
+	if !ok {
+		return nil, failf(rmqv2.Code_INVALID_RECEIPT_HANDLE, "%.128q is not a receipt handle of this cluster", handle)
+	}
+	return d, nil
+}
 
 // ack acknowledges each entry on its own.
 func (c *call) ack(req *rmqv2.AckMessageRequest) (*rmqv2.AckMessageResponse, error) {
@@ -19,13 +34,13 @@ func (c *call) ack(req *rmqv2.AckMessageRequest) (*rmqv2.AckMessageResponse, err
 		entry := req.Entries[i]
 		d, err := parseHandle(req.Topic.GetName(), req.Group.GetName(), entry.ReceiptHandle)
 		if err == nil {
-			err = c.session.acknowledge(c.ctx, d)
+			err = c.session.pops().Acknowledge(c.ctx, d)
 		}
 		resp.Entries[i] = &rmqv2.AckMessageResultEntry{MessageId: text(entry.MessageId), ReceiptHandle: text(entry.ReceiptHandle), Status: statusOf(err)}
 	}
-	for first := 0; first < len(req.Entries); first += maxBatch {
+	for first := 0; first < len(req.Entries); first += popclient.MaxBatch {
 		var others sync.WaitGroup
-		for i := first + 1; i < min(first+maxBatch, len(req.Entries)); i++ {
+		for i := first + 1; i < min(first+popclient.MaxBatch, len(req.Entries)); i++ {
 			others.Go(func() { ackEntry(i) })
 		}
 		ackEntry(first)
@@ -44,17 +59,17 @@ func (c *call) changeInvisibleDuration(req *rmqv2.ChangeInvisibleDurationRequest
 	d, err := parseHandle(req.Topic.GetName(), req.Group.GetName(), req.ReceiptHandle)
 	err = cmp.Or(checkInvisible(duration, 0), err)
 	if err == nil {
-		err = c.session.hide(c.ctx, d, duration, strict)
+		err = c.session.pops().Hide(c.ctx, d, duration)
 	}
 	if err == nil {
-		handle = d.handle()
+		handle = d.Handle()
 	}
 	return &rmqv2.ChangeInvisibleDurationResponse{Status: statusOf(err), ReceiptHandle: handle}, nil
 }
 
 func checkInvisible(duration, least time.Duration) error {
-	if duration < least || duration > maxInvisible {
-		return failf(rmqv2.Code_ILLEGAL_INVISIBLE_TIME, "the invisible duration is %v, want %v to %v", duration, least, maxInvisible)
+	if duration < least || duration > popclient.MaxInvisible {
+		return failf(rmqv2.Code_ILLEGAL_INVISIBLE_TIME, "the invisible duration is %v, want %v to %v", duration, least, popclient.MaxInvisible)
 	}
 	return nil
 }
@@ -62,7 +77,7 @@ func checkInvisible(duration, least time.Duration) error {
 func (c *call) forwardToDeadLetters(req *rmqv2.ForwardMessageToDeadLetterQueueRequest) (*rmqv2.ForwardMessageToDeadLetterQueueResponse, error) {
 	d, err := parseHandle(req.Topic.GetName(), req.Group.GetName(), req.ReceiptHandle)
 	if err == nil {
-		err = c.session.deadLetter(c.ctx, d, req.MessageId)
+		err = c.session.pops().DeadLetter(c.ctx, d, req.MessageId)
 	}
 	return &rmqv2.ForwardMessageToDeadLetterQueueResponse{Status: statusOf(err)}, nil
 }

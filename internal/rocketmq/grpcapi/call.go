@@ -32,6 +32,7 @@ func (s *Server) method(name string, serve func(*call) error) grpc.StreamDesc {
 		defer c.memory.Release()
 		from, _ := peer.FromContext(c.ctx)
 		c.conn = from.Addr.(connAddr).conn
+		c.conn.calls.Add(1)
 		err := c.inSession(serve)
 		if _, broken := status.FromError(err); broken || err == nil {
 			return err

@@ -2,9 +2,12 @@ package grpcapi
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/popext"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -40,7 +43,7 @@ func (p *serverConns) call(ctx context.Context, address string, req *protocol.Co
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, linger := time.Now(), connLinger
-	if req.RequestCode() == protocol.Heartbeat { // a registration ends with its connection
+	if _, leases := req.Fields.Get(popext.Client); leases || req.RequestCode() == protocol.Heartbeat { // a broker takes the close for a crash
 		linger = remoting.DefaultIdleTimeout
 	} else if err != nil || now.Sub(c.used) < busyConnLinger { // a retry must not overtake a request that has timed out
 		linger = busyConnLinger
@@ -79,6 +82,13 @@ func (p *serverConns) closeIfIdle(c *serverConn) {
 		c.stop()
 		c.client = nil
 	}
+}
+
+// addresses returns those of all servers that the session has called.
+func (p *serverConns) addresses() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Keys(p.byAddress))
 }
 
 // close closes all connections, and waits for that. No call may run or follow.

@@ -20,7 +20,7 @@ func FuzzReceiptHandle(f *testing.F) {
 		if err != nil || !utf8.ValidString(handle) {
 			return
 		}
-		if again, err := parseHandle("t", "g", d.handle()); err != nil || !reflect.DeepEqual(again, d) {
+		if again, err := parseHandle("t", "g", d.Handle()); err != nil || !reflect.DeepEqual(again, d) {
 			t.Errorf("%+v is read back as %+v: %v", d, again, err)
 		}
 	})
@@ -46,15 +46,6 @@ func FuzzAuthorization(f *testing.F) {
 		_, signature := parseAuthorization(header)
 		if proven := provenPassword([]string{"unknown to the fuzzer", ""}, time, signature); proven != "" {
 			t.Errorf("the header proves %q", proven)
-		}
-	})
-}
-
-func FuzzPopInfo(f *testing.F) {
-	f.Add("0 1 17;1 0 3;0 qo1%17 2")
-	f.Fuzz(func(t *testing.T, info string) {
-		if numbers := parseInfo(info + ";0 last 5"); numbers["last"] != 5 {
-			t.Errorf("the last entry is lost: %v", numbers)
 		}
 	})
 }

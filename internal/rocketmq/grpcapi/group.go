@@ -2,15 +2,14 @@ package grpcapi
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/durationpb"
 
-	"github.com/sluicemq/sluice/broker/retry"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -57,19 +56,11 @@ func (s *session) loadGroup(ctx context.Context, key groupKey) (*protocol.Subscr
 	return config, err
 }
 
-// maxAttempts returns how often a group gets a message before it becomes a dead letter.
-func maxAttempts(group *protocol.SubscriptionGroupConfig) int32 {
-	if group.RetryMaxTimes < 0 || group.RetryMaxTimes == math.MaxInt32 {
-		return math.MaxInt32
-	}
-	return group.RetryMaxTimes + 1
-}
-
 // retryPolicy returns the pauses that a group's push consumers make between attempts. The Node.js SDK ignores a
 // list, together with the number of attempts, and the Python SDK an exponential back-off. They get the other form.
 func retryPolicy(group *protocol.SubscriptionGroupConfig, sdk protocol.Language) *rmqv2.RetryPolicy {
-	list, exponential := pausesOf(group.GroupRetryPolicy)
-	policy := &rmqv2.RetryPolicy{MaxAttempts: maxAttempts(group)}
+	list, exponential := popclient.Pauses(group.GroupRetryPolicy)
+	policy := &rmqv2.RetryPolicy{MaxAttempts: popclient.MaxAttempts(group)}
 	if sdk == protocol.LanguageNodeJS && exponential == nil { // it counts whole seconds
 		first, last := max(list[0], 1000), max(slices.Max(list), 1000)
 		exponential = &protocol.ExponentialRetryPolicy{Initial: first, Max: last, Multiplier: 2}
@@ -88,26 +79,7 @@ func retryPolicy(group *protocol.SubscriptionGroupConfig, sdk protocol.Language)
 	return policy
 }
 
-// pausesOf returns the pauses of a policy in ms, and its exponential form if it has one. A nil policy has the default delay levels.
-func pausesOf(own *protocol.GroupRetryPolicy) (list []int64, exponential *protocol.ExponentialRetryPolicy) {
-	var levels message.DelayLevels
-	switch {
-	case own != nil && own.Type == protocol.RetryExponential && own.ExponentialRetryPolicy != nil:
-		for attempt := range int32(32) {
-			pause, _ := retry.Wait(own, attempt)
-			list = append(list, pause)
-		}
-		return list, own.ExponentialRetryPolicy
-	case own != nil && own.Type != protocol.RetryExponential && own.CustomizedRetryPolicy != nil && len(own.CustomizedRetryPolicy.Next) > 0:
-		return own.CustomizedRetryPolicy.Next, nil
-	}
-	for level := range levels.Max() {
-		list = append(list, levels.Of(level+1).Milliseconds())
-	}
-	return list, nil
-}
-
 // millis returns a pause that a consumer can ask for as its invisible duration.
 func millis(ms int64) *durationpb.Duration {
-	return durationpb.New(time.Duration(min(max(ms, 0), maxInvisible.Milliseconds())) * time.Millisecond)
+	return durationpb.New(time.Duration(min(max(ms, 0), popclient.MaxInvisible.Milliseconds())) * time.Millisecond)
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
-	"github.com/sluicemq/sluice/internal/rocketmq/popext"
+	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -17,11 +17,8 @@ import (
 )
 
 const (
-	maxBatch = 32 // messages of one pop
 	// unleased is the invisible time of a push consumer's messages at a broker that has no leases; see popext.Client.
 	unleased = 5 * time.Minute
-	// maxPops is how many pops at one broker may lack a lease. Their size is known only from the response.
-	maxPops = 3
 	// maxInflated is how many bytes of one pop are decompressed at once. The rest is, one body at a time.
 	maxInflated = 1 << 20
 )
@@ -41,13 +38,7 @@ type receiver struct {
 	subscription *subscription
 	first        string   // the broker to look at first
 	empty        []source // where the last look has found no message
-	received     []received
-}
-
-type received struct {
-	delivery
-	message message.Message
-	earlier int32 // deliveries by ordered pops
+	received     []popclient.Received
 }
 
 func (c *call) receive() error {
@@ -60,6 +51,9 @@ func (c *call) receive() error {
 	err := r.prepare()
 	if err == nil {
 		err = r.poll()
+	}
+	if r.request.AutoRenew && len(r.received) > 0 {
+		c.session.breaks.watch(c.conn)
 	}
 	if err = r.respond(statusOf(err)); err != nil {
 		r.releaseAll() // SDKs discard a broken response as a whole
@@ -98,7 +92,7 @@ func (r *receiver) prepare() error {
 	r.first = req.GetMessageQueue().GetBroker().GetName()
 	r.filter = subscriptionOf(r.topic, req.FilterExpression)
 	r.pop = protocol.PopMessageRequest{
-		ConsumerGroup: []byte(req.GetGroup().GetName()), Topic: []byte(r.topic), MaxMsgNums: min(req.BatchSize, maxBatch),
+		ConsumerGroup: []byte(req.GetGroup().GetName()), Topic: []byte(r.topic), MaxMsgNums: min(req.BatchSize, popclient.MaxBatch),
 		InvisibleTime: r.invisible.Milliseconds(), InitMode: protocol.PopFromLast,
 		ExpressionType: []byte(r.filter.ExpressionType), Expression: []byte(r.filter.SubString), AttemptID: []byte(req.GetAttemptId()),
 	}
@@ -108,24 +102,19 @@ func (r *receiver) prepare() error {
 // popAt fills r.received with the messages that a broker has now.
 func (r *receiver) popAt(from source) error {
 	r.pop.Order, r.pop.QueueID, r.pop.BornTime = from.group.ConsumeMessageOrderly, from.queue, time.Now().UnixMilli()
-	slots, known := r.popSlots.Load(from.Address)
-	if !known {
-		slots, _ = r.popSlots.LoadOrStore(from.Address, make(chan struct{}, maxPops))
+	release, err := r.popSlots.Acquire(r.ctx, from.Address)
+	if err != nil {
+		return err
 	}
-	select {
-	case slots.(chan struct{}) <- struct{}{}:
-		defer func() { <-slots.(chan struct{}) }()
-	case <-r.ctx.Done():
-		return r.ctx.Err()
-	}
+	defer release()
 	// The response is awaited even if the client leaves, so that its messages can be released.
 	ctx, cancel := context.WithTimeout(r.session.ctx, requestTimeout)
 	defer cancel()
 	fields := []protocol.Field{r.session.ageOf(r.subscription)}
 	if r.request.AutoRenew {
-		fields = append(fields, extField(popext.Client, r.session.clientID))
+		fields = append(fields, r.session.leaseFields()...)
 	}
-	visible := time.Now().Add(r.invisible).UnixMilli()
+	sent := time.Now()
 	resp, err := r.session.request(ctx, from.Address, protocol.PopMessage, &r.pop, nil, fields...)
 	switch {
 	case errcode.Is(err, protocol.PollingTimeout, protocol.PullNotFound):
@@ -133,57 +122,21 @@ func (r *receiver) popAt(from source) error {
 	case err != nil:
 		return err
 	}
-	if err := r.decode(resp, from.Name, visible); err != nil {
-		r.received = nil
+	if r.received, err = popclient.Decode(&r.pop, sent, from.Name, resp); err != nil {
 		return err
 	}
-	r.dropExhausted(ctx, maxAttempts(from.group))
+	r.received = r.session.pops().DropExhausted(ctx, from.group, r.received)
 	if size := len(resp.Body) + r.inflate(); size > membudget.Allowance && len(r.received) > 0 {
 		_ = r.output.Acquire(r.ctx, size) // it fails if the client has gone, which deliver notices
 	}
 	return nil
 }
 
-// decode fills r.received from the response to a pop.
-func (r *receiver) decode(resp *protocol.Command, broker string, visible int64) error {
-	info, err := newPopInfo(resp)
-	if err != nil {
-		return err
-	}
-	r.received = make([]received, 0, r.pop.MaxMsgNums)
-	var failed error
-	err = message.EachRecord(resp.Body, func(record []byte) bool {
-		next := received{delivery: delivery{topic: r.topic, group: r.request.Group.Name, visible: visible}}
-		m := &next.message
-		if failed = message.Decode(record, m); failed != nil {
-			return false
-		}
-		carried, _ := message.Property(m.Properties, message.PropertyPopCheckPoint)
-		next.PopHandle, next.earlier, failed = info.handleOf(broker, m.QueueID, m.QueueOffset, carried)
-		next.logOffset, m.ReconsumeTimes = m.PhysicalOffset, m.ReconsumeTimes+next.earlier
-		r.received = append(r.received, next)
-		return failed == nil
-	})
-	return errors.Join(err, failed)
-}
-
-// dropExhausted makes dead letters of the messages that a FIFO group has had too often, which would block their
-// queue. The broker does that for other groups. A message that cannot be moved is delivered once more.
-func (r *receiver) dropExhausted(ctx context.Context, attempts int32) {
-	kept := r.received[:0]
-	for _, next := range r.received {
-		if next.earlier < attempts || r.session.deadLetter(ctx, &next.delivery, next.message.ID()) != nil {
-			kept = append(kept, next)
-		}
-	}
-	r.received = kept
-}
-
 // inflate decompresses the first bodies, and returns the bytes that the response needs beside the pop's own.
 func (r *receiver) inflate() int {
 	inflated, largest := 0, 0
 	for i := range r.received {
-		m := &r.received[i].message
+		m := &r.received[i].Message
 		switch {
 		case m.SysFlag&message.Compressed == 0:
 		case inflated < maxInflated && decompress(m, maxInflated-inflated):
@@ -197,13 +150,13 @@ func (r *receiver) inflate() int {
 }
 
 // deliver sends one message.
-func (r *receiver) deliver(next *received) error {
-	m := next.message // a plain body is dropped after the write
+func (r *receiver) deliver(next *popclient.Received) error {
+	m := next.Message // a plain body is dropped after the write
 	decompress(&m, r.o.maxPlain())
 	if err := r.ctx.Err(); err != nil {
 		return err
 	}
-	handle, delivered := next.handle(), fromStored(&m, r.request.MessageQueue.Topic)
+	handle, delivered := next.Handle(), fromStored(&m, r.request.MessageQueue.Topic)
 	delivered.SystemProperties.ReceiptHandle = &handle
 	return r.write(&rmqv2.ReceiveMessageResponse{Content: &rmqv2.ReceiveMessageResponse_Message{Message: delivered}})
 }
@@ -213,7 +166,5 @@ func (r *receiver) releaseAll() {
 	r.output.Release()
 	ctx, cancel := context.WithTimeout(r.session.ctx, remoting.DefaultCallTimeout)
 	defer cancel()
-	for i := range r.received {
-		_ = r.session.hide(ctx, &r.received[i].delivery, 0, extField(popext.Unsent, "true")) // else it returns later
-	}
+	r.session.pops().Release(ctx, r.received)
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/tap"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
@@ -73,7 +73,7 @@ type Server struct {
 	o        Options
 	listener net.Listener
 	sessions sessionTable
-	popSlots sync.Map        // broker address → chan struct{}; see receiver.popOnce
+	popSlots popclient.Slots
 	stopping context.Context // set by Run; ends long polls and telemetry streams
 
 	rejections  rate.Sometimes // limits their log lines

@@ -55,6 +55,7 @@ type session struct {
 
 	member     membership
 	subscribed subscriptions
+	breaks     breaks
 }
 
 // newSession returns the session of a client, or a shared session if shared is nil.

@@ -97,17 +97,43 @@ func TestPushConsumerKeepsItsMessagesThroughARestart(t *testing.T) {
 	}
 }
 
-func TestLeavingOneEndpointReturnsNothing(t *testing.T) {
+func TestBreakReturnsOnlyWhatTheClientDoesNotAcknowledge(t *testing.T) {
 	fixture.Slow(t)
 	runOnTwoNodes(t, brokerA, func(t *testing.T, c *cluster, b *secondNode) {
 		connected, disconnect := context.WithCancel(t.Context())
 		<-c.Telemetry(connected, consumerSettings("t", "g", nil))
-		c.sendAll("t", "1")
-		held := c.expect(attemptOf("first"), "1")
+		c.sendAll("t", "1", "2", "3", "lost")
+		held := c.expect(attemptOf("first"), "1", "2", "3", "lost")
+		time.Sleep(time.Second)
 		disconnect()
-		b.workFor(3 * time.Minute)
-		b.expect(attemptOf("second"))
-		expectStatus(t, b.Ack("g", held...), rmqv2.Code_OK)
+		for _, m := range held[:3] {
+			b.workFor(40 * time.Second)
+			b.expect(attemptOf("second"))
+			expectStatus(t, b.Ack("g", m), rmqv2.Code_OK)
+		}
+		b.workFor(70 * time.Second)
+		again := b.expect(attemptOf("third"), "lost")
+		b.workFor(5 * time.Minute) // heartbeats renew the later delivery
+		b.expect(attemptOf("fourth"))
+		expectStatus(t, b.Ack("g", again...), rmqv2.Code_OK)
+	})
+}
+
+func TestRepeatedReceiveAfterABreakIsRenewed(t *testing.T) {
+	fixture.Slow(t)
+	runOnTwoNodes(t, brokerA, func(t *testing.T, c *cluster, _ *secondNode) {
+		<-c.Telemetry(t.Context(), consumerSettings("t", "g", nil))
+		c.sendAll("t", "1")
+		c.expect(attemptOf("first"), "1")
+		time.Sleep(time.Second)
+		<-c.Telemetry(t.Context(), consumerSettings("t", "g", nil)) // the first stream still seems open
+		time.Sleep(time.Second)
+		c.expect(attemptOf("first"), "1")
+		c.workFor(5 * time.Minute)
+		c.expect(attemptOf("second"))
+		<-c.Telemetry(t.Context(), consumerSettings("t", "g", nil))
+		c.workFor(80 * time.Second)
+		c.expect(attemptOf("third"), "1")
 	})
 }
 

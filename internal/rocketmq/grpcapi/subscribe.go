@@ -14,9 +14,6 @@ import (
 const (
 	// renewalGap is the least time between two renewals of a subscription.
 	renewalGap = 2 * time.Second
-	// goneAfter is how long after its last renewal the lease of a client ends that has left this endpoint. If it
-	// has moved to another, it is heard there by then: push consumers send a heartbeat every 10 s.
-	goneAfter = 15 * time.Second
 	// transitTime is added to the age of a subscription, for the time that a request takes to its broker.
 	transitTime = 100 * time.Millisecond
 )
@@ -110,13 +107,15 @@ func (s *session) ageOf(sub *subscription) protocol.Field {
 func (s *session) tellBrokers(ctx context.Context, timeout time.Duration, sub *subscription, fields ...protocol.Field) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	r, err := s.route(ctx, sub.topic)
-	if err != nil {
-		return
+	if r, err := s.route(ctx, sub.topic); err == nil {
+		s.tell(ctx, s.masters(r), sub, fields)
 	}
-	fields = append(fields, extField(popext.Client, s.clientID))
+}
+
+func (s *session) tell(ctx context.Context, brokers []string, sub *subscription, fields []protocol.Field) {
+	fields = append(fields, s.leaseFields()...)
 	var requests sync.WaitGroup
-	for _, address := range s.masters(r) {
+	for _, address := range brokers {
 		requests.Go(func() {
 			h := &protocol.NotificationRequest{ConsumerGroup: []byte(sub.group), Topic: []byte(sub.topic), QueueID: protocol.AnyQueue}
 			if resp, err := s.request(ctx, address, protocol.Notification, h, nil, fields...); err == nil {
@@ -143,20 +142,6 @@ func (all *subscriptions) noteClosing() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.closing = true
-}
-
-// endLeases returns the messages of a client that has gone. It does nothing if ctx has ended, as it has when the
-// endpoint stops. The session must have no calls or tasks.
-func (s *session) endLeases(ctx context.Context) {
-	after := goneAfter
-	if s.subscribed.closing {
-		after = 0
-	}
-	for _, sub := range s.subscribed.known {
-		if ctx.Err() == nil {
-			s.tellBrokers(ctx, lookupTimeout, sub, millisField(popext.EndLease, after))
-		}
-	}
 }
 
 func extField(name, value string) protocol.Field {

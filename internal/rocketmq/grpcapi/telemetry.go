@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
+	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -46,7 +47,9 @@ func (c *call) telemetry() error {
 	}
 	stream, member := &telemetryStream{call: c}, &c.session.member
 	defer stream.close()
-	member.stream.Store(stream)
+	if member.stream.Swap(stream) != nil { // the client has given up a connection that still seems open
+		c.session.breaks.note()
+	}
 	defer member.stream.CompareAndSwap(stream, nil)
 	for {
 		var command rmqv2.TelemetryCommand
@@ -55,6 +58,7 @@ func (c *call) telemetry() error {
 			return nil
 		}
 		if err != nil {
+			c.session.breaks.note()
 			return err
 		}
 		c.memory.Release() // the response waits for other servers
@@ -128,7 +132,7 @@ func (c *call) applyConsumer(settings *rmqv2.Settings) error {
 	if err != nil {
 		return err
 	}
-	subscription.Fifo, subscription.ReceiveBatchSize = new(group.ConsumeMessageOrderly), new(int32(maxBatch))
+	subscription.Fifo, subscription.ReceiveBatchSize = new(group.ConsumeMessageOrderly), new(int32(popclient.MaxBatch))
 	subscription.LongPollingTimeout, settings.BackoffPolicy = durationpb.New(defaultPoll), retryPolicy(group, s.language)
 	s.member.setConsumer(consumer)
 	s.noteAlive(consumer.GroupName, topics...)

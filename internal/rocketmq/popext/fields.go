@@ -6,7 +6,10 @@ const (
 	// Client is a client id. A pop with it ignores its invisible time: the messages stay invisible while the
 	// client's lease lasts. A notification with it renews that lease, and subscribes the group to the topic.
 	Client = "SLUICE_CLIENT"
-	// EndLease makes such a notification end the lease instead, so long after its last renewal.
+	// Broken, beside Client, is how long ago the client's connection has last broken. The earlier deliveries may not have
+	// reached it, so only their acknowledgements renew them. The same holds once the connection of their pop has closed.
+	Broken = "SLUICE_BROKEN"
+	// EndLease makes such a notification end the lease instead, so long after its last renewal. Its connection may then close.
 	EndLease = "SLUICE_END_LEASE"
 	// Age is how long ago a group subscribed to the topic. In a pop or notification, it gives a group without
 	// offsets a start that is not later than that. The response to a subscription has the broker's own value.
