@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"cmp"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/landing"
@@ -12,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 )
 
 // A messageKind selects the checks and the properties that a message gets when it is staged.
@@ -118,7 +120,7 @@ func (s *staging) validate(m *message.Message, t *traits, o *stageOptions) (err 
 	t.scan(m.SysFlag, m.Properties)
 	switch o.kind {
 	case newMessage, batchEntry:
-		err = s.checkNew(m, t)
+		err = cmp.Or(s.checkNew(m, t), checkTTL(m, t, o))
 	case releasedMessage, reservedMessage: // TRAN_MSG is that of an ended transaction
 		t.half = m.SysFlag.Transaction() == message.TransactionPrepared
 	}
@@ -136,6 +138,18 @@ func (s *staging) validate(m *message.Message, t *traits, o *stageOptions) (err 
 		err = access.MayCommand(o.conn, m.Topic, m.Properties)
 	}
 	return err
+}
+
+// checkTTL rejects a time to live that a downlink cannot read, unless the message has been accepted before: its producer
+// would not learn of the rejection.
+func checkTTL(m *message.Message, t *traits, o *stageOptions) error {
+	if t.ttl == nil || t.forwarded || t.relayed || t.downlinked || len(o.extra) > 0 || isGroupTopic(m.Topic) {
+		return nil
+	}
+	if _, err := outcome.ParseTTL(string(t.ttl)); err != nil {
+		return illegal("property %s: %v", outcome.PropertyTTL, err)
+	}
+	return nil
 }
 
 // complete appends the properties to store to dst.

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -38,6 +39,7 @@ type traits struct {
 	hasLevel      bool   // it has DELAY, with any value
 	priority      []byte // nil if it has none
 	prioritized   bool   // staging has moved it to the queue of its priority
+	ttl           []byte // see outcome.PropertyTTL; nil if it has none
 	keptLevel     []byte // see duetime.PropertyLevel
 	forwarded     bool   // a sidecar has forwarded it
 	relayed       bool   // it names the edge that wrote it
@@ -101,6 +103,8 @@ func (t *traits) read(name, value []byte) {
 		t.inner = true
 	case duetime.PropertyLevel:
 		t.keptLevel = value
+	case outcome.PropertyTTL:
+		t.ttl = value
 	case cargo.PropertyEdge:
 		t.forwarded = true
 	case propertyOrigin:

@@ -15,7 +15,6 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/internal/text/timespan"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -37,15 +36,13 @@ const (
 	PropertySubject = fetch.PropertySubject
 )
 
-// TimeToLive returns the shortest time to live that applies to a message, 0 for none. One that cannot be read is none.
+// TimeToLive returns the shortest time to live that applies to a message: 0 for none, or outcome.Lapsed.
 func (l *link) TimeToLive(properties map[string]string) time.Duration {
-	shortest := l.TTL
-	for _, text := range []string{properties[PropertyTTL], outcome.RequestTimeout(properties)} {
-		if d, err := timespan.Parse(text); err == nil && d > 0 && (shortest == 0 || d < shortest) {
-			shortest = d
-		}
+	own := outcome.TimeToLive(properties)
+	if own == 0 || l.TTL > 0 && l.TTL < own {
+		return l.TTL
 	}
-	return shortest
+	return own
 }
 
 // Store returns nil when each message is either stored or counted as skipped.
@@ -137,10 +134,10 @@ func (l *link) sift(arrivals []fetch.Message, now fetch.Clock) (kept []fetch.Mes
 		case !l.keepsTopics && (a.Properties[upstream.PropertyEdge] == l.o.Edge || identity.Path(a.Properties[PropertyVia]).Has(l.o.Edge)):
 			l.looped.Add(1)
 			l.skipped(&a, outcome.Missed)
-		case ttl > 0 && age >= ttl:
+		case outcome.IsOver(ttl, age):
 			l.expired.Add(1)
 			l.skipped(&a, outcome.Expired)
-			l.log.Debug("the time to live of a message is over", "message", a.Place, "age", age, "ttl", ttl)
+			l.log.Debug("the time to live of a message is over", "message", a.Place, "age", age, "ttl", ttl, "property", a.Properties[PropertyTTL])
 		default:
 			kept, messages = append(kept, a), append(messages, l.local(&a, ttl-age, a.Stored.Add(age)))
 		}

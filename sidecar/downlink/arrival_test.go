@@ -46,9 +46,10 @@ func TestTimeToLiveGoesByTheUpstreamsClockAndRunsWhileBlocked(t *testing.T) {
 			}
 			err := l.Store(t.Context(), fetch.Whole, []fetch.Message{
 				aged(2*time.Hour, PropertyTTL, "9h"), aged(55*time.Minute, "", ""), aged(0, PropertyTTL, "1m"),
-				aged(0, message.PropertyTTL, "3000"), aged(29*time.Minute+time.Second, PropertyTTL, "junk"),
+				aged(0, message.PropertyTTL, "3000"), aged(29*time.Minute+time.Second, message.PropertyTTL, "0"),
+				aged(0, PropertyTTL, "3600"), aged(-time.Hour, PropertyTTL, "junk"), aged(0, PropertyTTL, "0s"), aged(0, PropertyTTL, "-1h"),
 			}, fetch.Clock{Said: there, At: time.Now()})
-			if s := l.status(); err != nil || s.Expired != 4 || s.Stored != 1 || s.State != Blocked {
+			if s := l.status(); err != nil || s.Expired != 8 || s.Stored != 1 || s.State != Blocked {
 				t.Fatalf("%+v, %v", s, err)
 			}
 			if left := message.ParseProperties((*stored)[0].Encoded)[PropertyTTL]; !strings.HasPrefix(left, "20m5") {

@@ -3,6 +3,7 @@ package downlink
 import (
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 )
 
 // Retained is the table of retained MQTT messages. mqtt.Door describes its methods.
@@ -14,10 +15,11 @@ type Retained interface {
 var _ fetch.Retainer = localEnd{}
 
 func (l *link) Retain(a fetch.Message, logOffset int64) {
-	if l.o.Retained == nil {
+	ttl := l.TimeToLive(a.Properties)
+	if l.o.Retained == nil || ttl == outcome.Lapsed {
 		return
 	}
-	m := l.local(&a, l.TimeToLive(a.Properties), a.Stored)
+	m := l.local(&a, ttl, a.Stored)
 	for _, attribute := range [...]string{message.PropertyUniqueKey, message.PropertyKeys, message.PropertyTags} {
 		m.Encoded = message.AppendProperty(m.Encoded, attribute, a.Properties[attribute])
 	}

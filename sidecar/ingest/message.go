@@ -72,6 +72,9 @@ func (m *Message) Check() error {
 		if steersBroker(p.Name) || p.Name == duetime.PropertyLevel || setterOf(p.Name) == byNobody {
 			return fmt.Errorf("property %.64q is reserved", p.Name)
 		}
+		if p.Name == propertyTTL && p.Value == "" { // the engine checks other values, but would not see this one
+			return fmt.Errorf("property %s is empty; give a duration such as 90s, or leave it out", propertyTTL)
+		}
 		if err := p.check(); err != nil {
 			return err
 		}

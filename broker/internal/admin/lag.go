@@ -80,6 +80,9 @@ func (l *Lag) subscribers(names []string) Subscribers {
 	found := Subscribers{map[string]map[int32]int64{}, map[string]missed.Terms{}}
 	for _, topic := range names {
 		for _, group := range l.store.Offsets.Groups(topic) {
+			if _, exists := l.store.Groups.Get(group); !exists { // Apache's tools delete a group and leave its offsets
+				continue
+			}
 			found.Offsets[topic+"@"+group] = l.store.Offsets.Queues(topic, group)
 			found.Terms[topic+"@"+group] = l.missed.Subscribe(topic, group).Terms()
 		}

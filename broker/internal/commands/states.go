@@ -8,7 +8,6 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
-	"github.com/sluicemq/sluice/internal/text/timespan"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -75,7 +74,7 @@ func (s *Service) read(r *receiver, q *spool.Queue, from, to int64, withBodies b
 			Sent: time.UnixMilli(correction.StoredAt(v.PhysicalOffset(), v.StoreTimestamp())).UTC(),
 		}
 		unfetched := outcome.Waiting
-		if hasExpired(v, now.Time.Sub(c.Sent)) {
+		if outcome.IsOver(outcome.TimeToLive(message.ParseProperties(v.Properties())), now.Time.Sub(c.Sent)) {
 			unfetched = outcome.Expired
 		}
 		s.setState(&c, r, q, unfetched)
@@ -102,15 +101,6 @@ func (r *receiver) joinedAfter(c outcome.Command) bool {
 func property(v *message.View, name string) string {
 	value, _ := message.Property(v.Properties(), name)
 	return string(value)
-}
-
-// hasExpired applies the times to live that a downlink finds in a message.
-func hasExpired(v *message.View, age time.Duration) bool {
-	props := message.ParseProperties(v.Properties())
-	return slices.ContainsFunc([]string{props[outcome.PropertyTTL], outcome.RequestTimeout(props)}, func(text string) bool {
-		ttl, err := timespan.Parse(text)
-		return err == nil && ttl > 0 && age >= ttl
-	})
 }
 
 // setState gives a command its state and note. unfetched applies if the edge has yet to fetch it.

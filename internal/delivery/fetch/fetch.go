@@ -92,7 +92,8 @@ type Downlink interface {
 	Logger() *slog.Logger
 	// MaxMessage returns the size of the largest body that can be stored.
 	MaxMessage() int
-	// TimeToLive returns the shortest time to live that applies to a message with these properties, or 0 for none.
+	// TimeToLive returns the shortest time to live that applies to a message with these properties. It is 0 for none, and negative if
+	// the message has expired whatever its age.
 	TimeToLive(properties map[string]string) time.Duration
 	// UpstreamDownlinks returns the number of downlinks of the same upstream, including this one.
 	UpstreamDownlinks() int

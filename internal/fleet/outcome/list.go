@@ -9,8 +9,6 @@ import (
 const (
 	// All is the tag of a command for every edge.
 	All = "all"
-	// PropertyTTL is the time to live of a command, such as "90s".
-	PropertyTTL = "SLUICE_TTL"
 	// MaxListed bounds Query.Recent.
 	MaxListed = 1000
 )
@@ -23,17 +21,6 @@ func NewMessage(tag string, body []byte, ttl time.Duration) message.Message {
 		m.SetProperty(PropertyTTL, ttl.String())
 	}
 	return m
-}
-
-// RequestTimeout returns RocketMQ's property TTL with its unit. That is milliseconds, except in the requests of
-// Apache's Go client. Only these have a UUID as the correlation id, and zeros for Java's class loader in the unique key.
-func RequestTimeout(props map[string]string) string {
-	const uuidLen, keyLen = 36, 32
-	key := props[message.PropertyUniqueKey]
-	if len(props[message.PropertyCorrelationID]) == uuidLen && len(key) == keyLen && key[12:20] == "00000000" {
-		return props[message.PropertyTTL] + "s"
-	}
-	return props[message.PropertyTTL] + "ms"
 }
 
 // A Query is the body of protocol.ListCommands. The response has a List for each matching edge, sorted by id.
