@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/internal/commands"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
@@ -26,6 +27,7 @@ import (
 // lander stores what sidecars forward, each message once and by the usual rules of
 // admission: it answers requests 7301 to 7303 (docs/reference/protocol.md, "Idempotent produce").
 type lander struct {
+	commands *commands.Service
 	*producePath
 	brokerName string
 	edges      *fleet.Table

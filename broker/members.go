@@ -118,6 +118,17 @@ func (m *membership) haveTables(groups []string) bool {
 	return true
 }
 
+// announceReader handles protocol.AnnounceReader, whose body is a heartbeat with one group and one topic. It creates nothing.
+func (m *membership) announceReader(_ context.Context, c *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	const maxBody = 2 << 10
+	var beat protocol.HeartbeatData
+	if len(req.Body) > maxBody || protocol.UnmarshalRequest(req.Body, &beat) != nil || len(beat.ConsumerDataSet) != 1 {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "want a heartbeat with one consumer group, of at most %d bytes", maxBody)
+	}
+	m.clients.AddReader(c, beat.ClientID, beat.ConsumerDataSet[0])
+	return handler.Success(), nil
+}
+
 // unregister answers 35.
 func (m *membership) unregister(_ context.Context, c *remoting.Conn, req *protocol.Command, h *protocol.UnregisterClientRequest) (*protocol.Command, error) {
 	client, _ := m.registrant(c, req)

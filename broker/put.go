@@ -40,6 +40,8 @@ type PutResult struct {
 	Repeated bool
 	// Broker names the broker group that has the queue, in the response to protocol.PutMessages.
 	Broker string
+	// Warning says there why no edge will take a command.
+	Warning string `json:",omitempty"`
 }
 
 // A putRequest has the arguments of Broker.Put and its variants.

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
@@ -26,6 +27,9 @@ func (l *lander) servePut(ctx context.Context, conn *remoting.Conn, req *protoco
 		mark = landing.Mark{Kind: landing.Key, Cursor: landing.Name("put", string(user), h.Topic, h.Key), Fingerprint: h.Fingerprint}
 	}
 	if len(req.Body) == 0 {
+		if err := l.spool.Suspended(); err != nil && h.Key == "" { // a check of readiness
+			return nil, suspensionError(err)
+		}
 		if !l.cursors.HasKey(mark.Cursor) {
 			return nil, protocol.Errorf(protocol.QueryNotFound, "no stored request has this key")
 		}
@@ -51,6 +55,12 @@ func (l *lander) servePut(ctx context.Context, conn *remoting.Conn, req *protoco
 	}
 	for i := range results {
 		results[i].Broker = l.brokerName
+	}
+	if h.Topic == enroll.CommandTopic {
+		unclaimed := l.commands.Unclaimed(r.messages)
+		for i := range results {
+			results[i].Warning = unclaimed[i]
+		}
 	}
 	return protocol.NewJSONResponse(nil, &results)
 }

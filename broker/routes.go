@@ -94,6 +94,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		protocol.ViewMessageByID: {Handler: handler.WithHeader(p.admin.Lookup.ByOffset), Limit: adminLimit},
 
 		protocol.Heartbeat:              {Handler: p.heartbeat},
+		protocol.AnnounceReader:         {Handler: p.members.announceReader, Inline: true},
 		protocol.UnregisterClient:       {Handler: handler.WithHeader(p.members.unregister)},
 		protocol.GetConsumerListByGroup: {Handler: handler.WithHeader(p.members.list), Inline: true},
 		protocol.CheckClientConfig:      {Handler: p.members.check, Inline: true},

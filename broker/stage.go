@@ -1,19 +1,19 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
-	"cmp"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/internal/fleet/outcome"
 )
 
 // A messageKind selects the checks and the properties that a message gets when it is staged.

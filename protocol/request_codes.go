@@ -180,6 +180,7 @@ const (
 	PutMessages                          RequestCode = 7321
 	ReadMessages                         RequestCode = 7322
 	ListAudit                            RequestCode = 7323
+	AnnounceReader                       RequestCode = 7324
 	PopMessage                           RequestCode = 200050
 	AckMessage                           RequestCode = 200051
 	PeekMessage                          RequestCode = 200052
@@ -358,6 +359,7 @@ var requestNames = map[RequestCode]string{
 	ListCommands:                         "SLUICE_LIST_COMMANDS",
 	PutMessages:                          "SLUICE_PUT_MESSAGES",
 	ReadMessages:                         "SLUICE_READ_MESSAGES",
+	AnnounceReader:                       "SLUICE_ANNOUNCE_READER",
 	ListAudit:                            "SLUICE_LIST_AUDIT",
 	PopMessage:                           "POP_MESSAGE",
 	AckMessage:                           "ACK_MESSAGE",

@@ -28,7 +28,18 @@ type UnixSocket struct {
 }
 
 // listeners are those of the RocketMQ door and the HTTP door: the port first, then the socket.
-type listeners struct{ rocket, http []net.Listener }
+type listeners struct {
+	rocket, http []net.Listener
+	local        *localListener // nil without the HTTP door
+}
+
+// ofEngine returns the listeners that the engine serves.
+func (l *listeners) ofEngine() []net.Listener {
+	if l.local == nil {
+		return l.rocket
+	}
+	return append(slices.Clip(l.rocket), l.local)
+}
 
 // open leaves what it has opened to close, after an error too.
 func (l *listeners) open(o *Options) (err error) {
@@ -37,6 +48,9 @@ func (l *listeners) open(o *Options) (err error) {
 	}
 	if l.http, err = listen(o.Sockets, o.HTTP.Listen, o.HTTP.Unix); err != nil {
 		return fmt.Errorf("open the HTTP input: %w", err)
+	}
+	if len(l.http) > 0 {
+		l.local = newLocalListener()
 	}
 	l.openVIP(o)
 	if r := o.Replication; r != nil && r.Relayed != nil && o.RocketMQ.Listen != "" {
@@ -105,7 +119,12 @@ func (s *Sidecar) openIngest(o Options, sp *spool.Spool, queues *queueCounts) (e
 func (s *Sidecar) countDenial() { s.ingest.Door(rocketName).CountDenial() }
 
 // guard puts a connection of the engine under the settings of its door.
-func (s *Sidecar) guard(c *remoting.Conn) remoting.Guard { return s.ingest.Door(rocketName).Guard(c) }
+func (s *Sidecar) guard(c *remoting.Conn) remoting.Guard {
+	if _, local := c.Socket().(*localConn); local {
+		return nil
+	}
+	return s.ingest.Door(rocketName).Guard(c)
+}
 
 func (s *Sidecar) openHTTP(o Options) {
 	if len(s.listeners.http) == 0 {
@@ -113,7 +132,11 @@ func (s *Sidecar) openHTTP(o Options) {
 	}
 	options := httpOptions(&o, s.ingest, s.monitor, s.listeners.http)
 	options.Served, options.ReadWithoutGroup = s.commands.Served, s.waiting.Read
+	s.sessions = s.newSessions(&o)
+	options.Sessions = s.sessions
 	s.http = web.New(options)
+	others, own := s.unregister, o.Health.Add(healthRole, s.http)
+	s.unregister = func() { own(); others() }
 }
 
 func httpOptions(o *Options, path *ingest.Path, m *status.Monitor, listeners []net.Listener) web.Options {
@@ -130,5 +153,5 @@ func (s *Sidecar) runHTTP(ctx context.Context) error {
 		<-ctx.Done()
 		return nil
 	}
-	return s.http.Run(ctx)
+	return s.sessions.Run(ctx, s.http.Run)
 }

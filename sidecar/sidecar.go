@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/apps/session"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
@@ -108,7 +109,8 @@ type Sidecar struct {
 	commands    *tracking.Tracker
 	waiting     *waiting.Table
 
-	unregister func() // removes the parts from Options.Health
+	sessions   *session.Pool // of the HTTP door
+	unregister func()        // removes the parts from Options.Health
 
 	stopping atomic.Bool
 }
@@ -173,9 +175,12 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if r := o.Replication; r != nil {
 		door.replicated, door.term = true, r.Status().Term
 	}
+	if len(s.listeners.rocket) == 0 {
+		o.RocketMQ = RocketMQDoor{} // its other settings must not apply to the local listener
+	}
 	queues := &s.topics.counts
 	engine, err := broker.New(broker.Options{
-		Listeners: s.listeners.rocket, Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),
+		Listeners: s.listeners.ofEngine(), Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, TLSOnly: o.RocketMQ.TLSOnly, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage, Deduplicate: o.Deduplicate,
 		Screen: s.screen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
@@ -253,7 +258,12 @@ func (s *Sidecar) Run(ctx context.Context) error {
 }
 
 // RocketMQAddr is the address of the RocketMQ door; invalid when it is shut.
-func (s *Sidecar) RocketMQAddr() netip.AddrPort { return s.engine.Addr() }
+func (s *Sidecar) RocketMQAddr() netip.AddrPort {
+	if len(s.listeners.rocket) == 0 {
+		return netip.AddrPort{}
+	}
+	return s.engine.Addr()
+}
 
 // RocketMQPipe returns a connection to the RocketMQ input within the process; see remoting.Server.Pipe.
 func (s *Sidecar) RocketMQPipe(ctx context.Context, client netip.AddrPort) (net.Conn, error) {

@@ -101,21 +101,16 @@ func (t *Table) Groups(topic string) []string {
 func (t *Table) Consumers(group string) (c protocol.ConsumerConnection, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	g := t.consumers[group]
-	if g == nil {
-		return c, false
+	c.SubscriptionTable = map[string]protocol.SubscriptionData{}
+	if g := t.consumers[group]; g != nil {
+		for topic, s := range g.view.subscriptions {
+			c.SubscriptionTable[topic] = *s
+		}
+		c.ConnectionSet = connections(g.members)
+		c.ConsumeType, c.MessageModel, c.ConsumeFromWhere = g.view.ConsumeType, g.view.MessageModel, g.view.ConsumeFromWhere
 	}
-	subscriptions := make(map[string]protocol.SubscriptionData, len(g.view.subscriptions))
-	for topic, s := range g.view.subscriptions {
-		subscriptions[topic] = *s
-	}
-	return protocol.ConsumerConnection{
-		ConnectionSet:     connections(g.members),
-		SubscriptionTable: subscriptions,
-		ConsumeType:       g.view.ConsumeType,
-		MessageModel:      g.view.MessageModel,
-		ConsumeFromWhere:  g.view.ConsumeFromWhere,
-	}, true
+	t.readers.addTo(&c, group)
+	return c, len(c.ConnectionSet) > 0
 }
 
 // Producers lists a group's producers (request 204); nil when there is none.

@@ -87,6 +87,7 @@ type Table struct {
 	producers map[string]map[uint64]*member
 	latest    map[string]uint64 // the connection that Producer returned last, by group
 	joined    uint64            // registrations of all time, to order them
+	readers   readers
 	warnings  Warnings
 }
 
@@ -329,6 +330,7 @@ func (t *Table) ConnClosed(c Conn) {
 	var changed []string
 	t.mu.Lock()
 	t.forgetAskerLocked(c)
+	t.readers.remove(c.ID())
 	if entry := t.conns[c.ID()]; entry != nil {
 		for group := range entry.producers {
 			t.leaveProducerLocked(entry, group)

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/edgecommands"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
@@ -48,7 +47,7 @@ the edge has last reported, so the edge may be offline.
 			return usagef("--count must be from 1 to %d, not %d", outcome.MaxListed, *count)
 		}
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			list, err := recentCommands(ctx, c, args[0], *count)
+			list, err := commandCore(c).Recent(ctx, args[0], *count)
 			if list.Edge == "" {
 				return err
 			}
@@ -68,7 +67,7 @@ func commandBrokers(ctx context.Context, c *client.Client) (names []string, err 
 		err = cmp.Or(resp.Err(), protocol.Unmarshal(resp.Body, &route))
 	}
 	if errcode.Is(err, protocol.TopicNotExist) {
-		return nil, errors.New("the core has no topic commands; it gets one when an edge joins that may consume it, or with 'sluice topic create commands'")
+		return nil, edgecommands.ErrNoTopic
 	} else if err != nil {
 		return nil, err
 	}
@@ -82,48 +81,22 @@ func commandBrokers(ctx context.Context, c *client.Client) (names []string, err 
 	return names, nil
 }
 
-// queryCommands asks the master of a broker. It fails if no edge matches.
-func queryCommands(ctx context.Context, c *client.Client, broker string, q outcome.Query) (lists []outcome.List, err error) {
-	route, err := c.RefreshRoute(ctx, enroll.CommandTopic)
-	if err != nil {
-		return nil, err
+// commandCore returns the brokers of commands, as a client reaches them.
+func commandCore(c *client.Client) edgecommands.Core {
+	return edgecommands.Core{
+		Brokers: func(ctx context.Context) ([]string, error) { return commandBrokers(ctx, c) },
+		Call: func(ctx context.Context, broker string, req *protocol.Command) (*protocol.Command, error) {
+			route, err := c.RefreshRoute(ctx, enroll.CommandTopic)
+			if err != nil {
+				return nil, err
+			}
+			addr, ok := route.Master(broker)
+			if !ok {
+				return nil, fmt.Errorf("broker %s has no master", broker)
+			}
+			return c.Call(ctx, addr, req)
+		},
 	}
-	addr, ok := route.Master(broker)
-	if !ok {
-		return nil, fmt.Errorf("broker %s has no master", broker)
-	}
-	body, _ := json.Marshal(q) // it has only strings and numbers
-	req := protocol.NewRequest(protocol.ListCommands, nil, body)
-	req.AddField(fleet.FieldTopic, enroll.CommandTopic)
-	err = fleet.Caller(func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
-		return c.Call(ctx, addr, req)
-	}).Decode(ctx, req, &lists)
-	switch {
-	case errors.Is(err, fleet.ErrUnsupported):
-		return nil, fmt.Errorf("broker %s does not follow commands: it is Apache's, a sidecar or an older Sluice broker; use 'sluice send commands --tag ID'", broker)
-	case err == nil && len(lists) == 0:
-		return nil, fmt.Errorf("broker %s knows no edge %q; see 'sluice edge list', or try again in a minute if that broker is new", broker, q.Edges)
-	}
-	return lists, err
-}
-
-// recentCommands merges the lists of the brokers that respond.
-func recentCommands(ctx context.Context, c *client.Client, edge string, count int) (all outcome.List, failures error) {
-	brokers, failures := commandBrokers(ctx, c)
-	for _, broker := range brokers {
-		lists, err := queryCommands(ctx, c, broker, outcome.Query{Edges: edge, Recent: count})
-		switch {
-		case err != nil:
-			failures = errors.Join(failures, err)
-		case all.Edge == "":
-			all = lists[0]
-		default:
-			all.Deleted, all.Commands = all.Deleted+lists[0].Deleted, append(all.Commands, lists[0].Commands...)
-			slices.SortStableFunc(all.Commands, func(a, b outcome.Command) int { return a.Sent.Compare(b.Sent) })
-		}
-	}
-	all.Commands = append([]outcome.Command{}, all.Commands[max(len(all.Commands)-count, 0):]...)
-	return all, failures
 }
 
 func printCommands(w io.Writer, list outcome.List) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/fleet/edgecommands"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -31,14 +32,8 @@ type commanding struct {
 
 	client   *client.Client
 	producer *client.Producer
-	sent     []sentCommand
+	sent     []edgecommands.Sent
 	replies  []edgeReply
-}
-
-// A sentCommand is the result for one edge.
-type sentCommand struct {
-	Edge string `json:"edge"`
-	outcome.Command
 }
 
 func newEdgeSend(s streams) *cobra.Command {
@@ -132,11 +127,7 @@ func (o *commanding) run(ctx context.Context, warn io.Writer) (err error) {
 
 // receivers returns the edges that can take the command, and an error for the others that the user has named.
 func (o *commanding) receivers(ctx context.Context, warn io.Writer) (edges []string, err error) {
-	brokers, err := commandBrokers(ctx, o.client)
-	if err != nil {
-		return nil, err
-	}
-	lists, err := queryCommands(ctx, o.client, brokers[0], outcome.Query{Edges: o.edges})
+	_, lists, err := commandCore(o.client).Receivers(ctx, o.edges)
 	for _, l := range lists {
 		switch {
 		case l.Obstacle == "":
@@ -178,12 +169,12 @@ func (o *commanding) send(ctx context.Context, edges []string) error {
 			at := outcome.Place{Broker: r.Queue.BrokerName, Queue: r.Queue.QueueID, Offset: r.QueueOffset}
 			last = outcome.Command{ID: r.MessageID, State: outcome.Waiting, To: tag, Place: at}
 		}
-		o.sent = append(o.sent, sentCommand{Edge: edge, Command: last})
+		o.sent = append(o.sent, edgecommands.Sent{Edge: edge, Command: last})
 	}
 	return nil
 }
 
-func printSentCommands(w io.Writer, all []sentCommand) (err error) {
+func printSentCommands(w io.Writer, all []edgecommands.Sent) (err error) {
 	for _, c := range all {
 		err = errors.Join(err, printLine(w, "%s: %s %s", c.Edge, c.State, c.ID))
 	}

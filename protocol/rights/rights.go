@@ -121,6 +121,7 @@ var table = map[protocol.RequestCode]*Rights{
 	protocol.BatchAckMessage:            named(Clients, needsOfAcks),
 	protocol.ConsumerSendMsgBack:        from(Clients, group("group", Sub), maybe(topic("originTopic", Sub))),
 	protocol.Heartbeat:                  named(Clients, needsOfHeartbeat),
+	protocol.AnnounceReader:             named(Clients, needsOfHeartbeat),
 	protocol.UnregisterClient:           from(Clients, maybe(group("consumerGroup", Sub))),
 	protocol.GetConsumerListByGroup:     from(Clients, group("consumerGroup", seen)),
 	protocol.LockBatchMQ:                named(Clients, needsOfLocks),

@@ -2,8 +2,8 @@ package downlink
 
 import (
 	"github.com/sluicemq/sluice/internal/delivery/fetch"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // Retained is the table of retained MQTT messages. mqtt.Door describes its methods.

@@ -53,7 +53,21 @@ func (p *Path) Follow(ctx context.Context, topic string, from Position, f func(b
 // FollowReserving is Follow, and calls reserve with the bytes of each batch before it copies them
 // into memory. reserve may wait. Its error ends the call.
 func (p *Path) FollowReserving(ctx context.Context, topic string, from Position, reserve func(bytes int) error, f func(batch []message.Message) error) error {
-	fo := &follower{spool: p.o.Spool, visible: p.o.Visible, reserve: reserve, grown: wake.NewSignal()}
+	return p.FollowWith(ctx, topic, from, Follower{Reserve: reserve, Deliver: f})
+}
+
+// A Follower has the functions of FollowWith.
+type Follower struct {
+	Reserve func(bytes int) error               // see FollowReserving
+	Deliver func(batch []message.Message) error // see Follow
+	// Moved (may be nil) is called when the place in a queue moves without a batch. It has jumped if the queue
+	// does not have the offset from, and otherwise has passed records that no consumer gets.
+	Moved func(queue int32, from, to int64, jumped bool)
+}
+
+// FollowWith is FollowReserving for a caller that follows the moves of its position too.
+func (p *Path) FollowWith(ctx context.Context, topic string, from Position, with Follower) error {
+	fo := &follower{spool: p.o.Spool, visible: p.o.Visible, Follower: with, grown: wake.NewSignal()}
 	for ctx.Err() == nil {
 		n, err := p.readQueues(topic)
 		if err != nil {
@@ -67,7 +81,7 @@ func (p *Path) FollowReserving(ctx context.Context, topic string, from Position,
 		for _, at := range fo.places {
 			before := at.next
 			if err = fo.read(at); err == nil && len(fo.batch) > 0 {
-				err = f(fo.batch)
+				err = with.Deliver(fo.batch)
 			}
 			if err != nil {
 				return err
@@ -82,9 +96,9 @@ func (p *Path) FollowReserving(ctx context.Context, topic string, from Position,
 }
 
 type follower struct {
+	Follower
 	spool   *spool.Spool
 	visible spool.Filter
-	reserve func(bytes int) error
 	places  []*place
 	grown   wake.Signal
 	records spool.Records
@@ -118,11 +132,15 @@ func (f *follower) read(at *place) (err error) {
 	}
 	r := f.spool.Read(at.queue, at.next, followLimit, f.visible, &f.records)
 	defer f.records.Release()
+	from := at.next
 	if at.next = r.Next; r.Status == spool.OffsetOverflowBadly {
 		at.next = r.Min // the position is of another life of the queue: nothing here has been seen
 	}
+	if f.Moved != nil && at.next != from && f.records.Len() == 0 {
+		f.Moved(at.queue.ID(), from, at.next, r.Status != spool.NoMatchedMessage)
+	}
 	if size := f.records.Bytes(); size > 0 {
-		if err := f.reserve(size); err != nil {
+		if err := f.Reserve(size); err != nil {
 			return err
 		}
 		f.copied = slices.Grow(f.copied, size)

@@ -64,15 +64,16 @@ func (p *Path) Resume(topic, group string, seen Position) (Position, error) {
 		if group != "" { // the spool keeps messages for a group that has an offset
 			table.Advance(topic, group, queue, -1, p.o.Spool.Queue(topic, queue).Min())
 		}
-		offset, _ := table.Query(topic, group, queue)
+		offset, placed := table.Query(topic, group, queue)
 		switch {
 		case table.ResetWaits(topic, group, queue):
 			table.Redirect(topic, group, queue, offset) // now the group knows
 		case int(queue) < len(seen) && seen[queue] <= end[queue]:
-			offset = seen[queue]
+			offset, placed = seen[queue], true
 		}
-		if offset <= end[queue] {
-			at[queue] = max(offset, 0)
+		at[queue] = offset
+		if !placed || offset < 0 || offset > end[queue] {
+			at[queue] = p.o.Spool.Queue(topic, queue).Min()
 		}
 	}
 	return at, nil

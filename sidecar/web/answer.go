@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -15,11 +16,12 @@ import (
 
 // A Receipt is the answer for one message.
 type Receipt struct {
-	ID     string         `json:"id"`               // the message's unique key, the same upstream
-	Queue  int32          `json:"queue"`            // local queue
-	Offset int64          `json:"offset"`           // in that queue
-	Level  protocol.Level `json:"level,omitzero"`   // that the message has reached
-	Broker string         `json:"broker,omitempty"` // at a core, the broker group of the queue
+	ID      string         `json:"id"`                // the message's unique key, the same upstream
+	Queue   int32          `json:"queue"`             // local queue
+	Offset  int64          `json:"offset"`            // in that queue
+	Level   protocol.Level `json:"level,omitzero"`    // that the message has reached
+	Broker  string         `json:"broker,omitempty"`  // at a core, the broker group of the queue
+	Warning string         `json:"warning,omitempty"` // at a core, why no edge will take a command
 }
 
 // appendLine appends what a json.Encoder would write. It spares the response to a single message the reflection.
@@ -32,6 +34,9 @@ func (r Receipt) appendLine(b []byte) []byte {
 	}
 	if r.Broker != "" {
 		b = appendJSONString(append(b, `,"broker":`...), r.Broker)
+	}
+	if r.Warning != "" {
+		b = appendJSONString(append(b, `,"warning":`...), r.Warning)
 	}
 	return append(b, "}\n"...)
 }
@@ -46,15 +51,16 @@ func appendJSONString(b []byte, s string) []byte {
 	return append(append(append(b, '"'), s...), '"')
 }
 
-// An outcome summarizes the stored messages of a request.
-type outcome struct {
+// totals summarize the stored messages of a request.
+type totals struct {
 	Level   protocol.Level `json:"level,omitzero"` // the lowest that a message has reached
 	Count   int            `json:"count"`
+	Warning string         `json:"warning,omitempty"` // the first
 	pending bool           // a message is short of its stream's level
 	repeats int            // messages that an earlier request has stored
 }
 
-func (o *outcome) add(stored []ingest.Stored) {
+func (o *totals) add(stored []ingest.Stored) {
 	for _, s := range stored {
 		if o.Count == 0 || s.Level < o.Level {
 			o.Level = s.Level
@@ -62,15 +68,15 @@ func (o *outcome) add(stored []ingest.Stored) {
 		if o.Count++; s.Repeated {
 			o.repeats++
 		}
-		o.pending = o.pending || s.Level < s.Wanted
+		o.pending, o.Warning = o.pending || s.Level < s.Wanted, cmp.Or(o.Warning, s.Warning)
 	}
 }
 
 // respond sends the response of a successful request.
-func (o *outcome) respond(w http.ResponseWriter, body any) { answer(w, o.status(w), body) }
+func (o *totals) respond(w http.ResponseWriter, body any) { answer(w, o.status(w), body) }
 
 // status sets the headers of a successful request's response, and returns its status.
-func (o *outcome) status(w http.ResponseWriter) int {
+func (o *totals) status(w http.ResponseWriter) int {
 	if o.Count > 0 && o.repeats == o.Count {
 		w.Header().Set(replayedHeader, "true")
 	}
@@ -82,14 +88,18 @@ func (o *outcome) status(w http.ResponseWriter) int {
 
 // acknowledge responds with a receipt for each message.
 func acknowledge(w http.ResponseWriter, stored []ingest.Stored, batch bool) {
-	var o outcome
+	var o totals
 	o.add(stored)
 	receipts := make([]Receipt, len(stored))
 	for i, s := range stored {
-		receipts[i] = Receipt{ID: s.UniqueKey, Queue: s.QueueID, Offset: s.QueueOffset, Broker: s.Broker}
+		receipts[i] = Receipt{ID: s.UniqueKey, Queue: s.QueueID, Offset: s.QueueOffset, Broker: s.Broker, Warning: s.Warning}
 	}
 	if batch {
-		o.respond(w, map[string]any{"level": o.Level, "messages": receipts})
+		o.respond(w, struct {
+			Level    protocol.Level `json:"level"`
+			Messages []Receipt      `json:"messages"`
+			Warning  string         `json:"warning,omitempty"`
+		}{o.Level, receipts, o.Warning})
 		return
 	}
 	receipts[0].Level = o.Level
@@ -169,11 +179,11 @@ func statusOf(code protocol.ResponseCode) (int, time.Duration) {
 		return http.StatusForbidden, 0
 	case protocol.TopicNotExist, protocol.SubscriptionGroupNotExist:
 		return http.StatusNotFound, 0
-	case protocol.PullOffsetMoved, protocol.LandingStale:
+	case protocol.PullOffsetMoved, protocol.LandingStale, protocol.NoMessage:
 		return http.StatusConflict, 0
 	case protocol.ServiceNotAvailable:
 		return http.StatusServiceUnavailable, 5 * time.Second
-	case protocol.SystemBusy:
+	case protocol.SystemBusy, protocol.FlowControl:
 		return http.StatusTooManyRequests, time.Second
 	}
 	return http.StatusServiceUnavailable, time.Second // the messages may be stored

@@ -3,6 +3,7 @@ package web
 import (
 	"net/http"
 	"regexp"
+	"strings"
 
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/protocol"
@@ -30,8 +31,10 @@ func rightFormAtCore(r *http.Request) string {
 	switch subtree := sidecarSubtree.FindStringSubmatch(r.URL.Path); {
 	case subtree != nil:
 		return "only a sidecar's HTTP input serves /" + subtree[1] + "/; at a core, " + basicForms
+	case strings.HasPrefix(r.URL.Path, "/v1/edges/"):
+		return "send a command with POST /v1/edges/ID/commands, and list an edge's commands with GET on that path"
 	case topicSubtree.MatchString(r.URL.Path), topicWithSlash.MatchString(r.URL.Path):
 		return rightForm(r)
 	}
-	return basicForms + "; a core has its status, metrics and console at admin.listen"
+	return basicForms + "; GET /openapi.json lists all routes; a core has its status, metrics and console at admin.listen"
 }

@@ -1,12 +1,4 @@
-// Package web is a sidecar's HTTP door, and with Options.Core the HTTP API of a core:
-//
-//	POST /v1/topics/{topic}/messages                  one message, an NDJSON batch, or records to split
-//	OPTIONS on that path                              the cursor of a sidecar that forwards; see package httpforward
-//	POST /v1/topics/{topic}/relay/...                 a request for an HTTP upstream to replay
-//	GET  /v1/topics/{topic}/events                    messages as server-sent events
-//	POST /v1/topics/{topic}/groups/{group}/position   how far a group has consumed them
-//	POST /v1/topics/{topic}/replies/{token}           the reply to a request among them
-//	GET  /healthz  /readyz  /v1/status  /metrics  /console/
+// Package web is a sidecar's HTTP door, and with Options.Core the HTTP API of a core. openapi.yaml describes the routes.
 package web
 
 import (
@@ -24,9 +16,11 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/sluicemq/sluice/internal/apps/session"
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
@@ -54,6 +48,8 @@ type Options struct {
 	// Core, if not nil, makes the door a core's. It reads from Core instead of Path, serves neither the relay nor
 	// replies nor sidecars that forward, and accepts passwords from other hosts only over TLS.
 	Core Topics
+	// Sessions reach the brokers for the work queue, and at a core for commands. Nil: these are not served.
+	Sessions *session.Pool
 
 	Listeners []net.Listener // Run closes them
 	TLS       *tls.Config    // of those that are TCP; nil: plain HTTP
@@ -98,13 +94,15 @@ type Door struct {
 	ingest    *ingest.Door
 	topics    Topics
 	conns     httpguard.Conns
-	followers atomic.Int64
+	waits     waitTable
+	popSlots  popclient.Slots
 	foreign   atomic.Int64 // connections of other protocols
 	warnings  rate.Sometimes
 	inflating sync.Mutex // held while a feed decompresses a message, which takes memory outside the budget
 	// A web page must not act in the name of a browser that runs on this host.
 	ownSite http.CrossOriginProtection
 	mux     http.ServeMux
+	routes  []string        // the patterns of mux that openapi.yaml must describe
 	open    context.Context // ends when the stop begins
 }
 
@@ -118,19 +116,38 @@ func New(o Options) *Door {
 	d := &Door{o: o, ingest: o.Path.Door(Name), open: context.Background(), warnings: rate.Sometimes{Interval: time.Minute}}
 	d.ingest.Show(d.figures)
 	d.conns.Limit, d.conns.Clients = fdlimit.Share(httpguard.MaxConnections), true
-	d.mux.Handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postWith(formatOf)))
-	d.mux.Handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))
-	d.mux.Handle("POST /v1/topics/{topic}/groups/{group}/position", d.aboutTopic(d.postPosition))
+	d.waits = waitTable{limit: d.conns.Limit / 2, byClient: map[string]int{}}
+	d.handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postWith(formatOf)))
+	d.handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))
+	d.handle("POST /v1/topics/{topic}/groups/{group}/position", d.aboutTopic(d.postPosition))
+	d.mountOpenAPI()
+	d.mountMonitoring()
+	if o.Sessions != nil || o.Unavailable != nil {
+		d.mountWorkQueue()
+	}
 	hint := rightFormAtCore
 	if d.topics = o.Core; o.Core == nil {
 		d.topics, hint = localTopics{o.Path}, rightForm
 		d.mountRelay()
-		d.mux.Handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
-		d.mux.Handle("POST /v1/topics/{topic}/replies/{token}", d.aboutTopic(d.postReply))
+		d.handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
+		d.handle("POST /v1/topics/{topic}/replies/{token}", d.aboutTopic(d.postReply))
+	} else if o.Sessions != nil {
+		d.mountCommands()
 	}
+	httpguard.RejectUnknown(&d.mux, hint)
+	return d
+}
+
+func (d *Door) handle(pattern string, h http.Handler) {
+	d.mux.Handle(pattern, h)
+	d.routes = append(d.routes, pattern)
+}
+
+func (d *Door) mountMonitoring() {
+	o := &d.o
 	mount := func(pattern string, guard func(http.Handler) http.HandlerFunc, h http.Handler) {
 		if h != nil {
-			d.mux.Handle(pattern, guard(h))
+			d.handle(pattern, guard(h))
 		}
 	}
 	gate := httpguard.Gate{
@@ -144,12 +161,13 @@ func New(o Options) *Door {
 	if o.Console != nil {
 		d.mux.Handle("/console/", o.Console)
 	}
-	httpguard.RejectUnknown(&d.mux, hint)
-	return d
 }
 
+// A topicHandler serves a request about a topic. It has not responded if it returns an error.
+type topicHandler func(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error
+
 // aboutTopic checks what all requests about a topic have in common, and answers with f's error.
-func (d *Door) aboutTopic(f func(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error) http.HandlerFunc {
+func (d *Door) aboutTopic(f topicHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if fromSidecar(r) {
 			w.Header().Set(httpforward.HeaderInput, "1")
@@ -212,6 +230,13 @@ func (d *Door) partAtStop(w http.ResponseWriter) {
 	if d.open.Err() != nil {
 		w.Header().Set("Connection", "close")
 	}
+}
+
+// untilStop returns a context that ends with a request, or when the stop begins.
+func (d *Door) untilStop(r *http.Request) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(r.Context())
+	forget := context.AfterFunc(d.open, cancel)
+	return ctx, func() { forget(); cancel() }
 }
 
 // Run serves until ctx ends, with one goroutine for each listener and connection. It then takes

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"encoding/json"
 	"io"
 	"unicode/utf8"
@@ -23,6 +24,9 @@ type Event struct {
 	OrderingKey string            `json:"ordering_key,omitempty"`
 	Properties  map[string]string `json:"properties,omitempty"`
 	ReplyTo     string            `json:"reply_to,omitempty"`    // the path for the reply to a request
+	Handle      string            `json:"handle,omitempty"`      // of a message that was received from a work queue
+	Attempt     int32             `json:"attempt,omitempty"`     // likewise: the number of its delivery, from 1
+	Jumps       []Jump            `json:"jumps,omitempty"`       // of a stream's position, since its last event
 	Body        *string           `json:"body,omitempty"`        // if it is UTF-8
 	BodyBase64  []byte            `json:"body_base64,omitempty"` // if not
 	// Compressed says that the body is as its producer packed it: it is broken, or too large unpacked.
@@ -96,11 +100,12 @@ func (e *Event) encode(w io.Writer, body []byte) error {
 	return err
 }
 
-// writeJSON writes v without the first head and the last tail bytes of its text.
+// writeJSON writes v without the first head and the last tail bytes of its text. It escapes U+0085, at which
+// Python's clients end a line, as package json escapes all other line ends.
 func writeJSON(w io.Writer, v any, head, tail int) error {
 	text, err := json.Marshal(v)
 	if err == nil {
-		_, err = w.Write(text[head : len(text)-tail])
+		_, err = w.Write(bytes.ReplaceAll(text[head:len(text)-tail], []byte("\u0085"), []byte(`\u0085`)))
 	}
 	return err
 }

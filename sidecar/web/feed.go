@@ -4,48 +4,42 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
-	"maps"
-	"net"
 	"net/http"
-	"net/url"
-	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/net/httpguard"
-	"github.com/sluicemq/sluice/internal/net/rawsocket"
-	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/apps/session"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
 const (
-	maxFollowers = 256              // each holds a batch in memory
-	heartbeat    = 15 * time.Second // between comments, by which both ends find that the other is gone
-	maxPosition  = 32 << 10         // bytes of an event's id
+	heartbeat   = 15 * time.Second // between comments, by which both ends find that the other is gone
+	maxPosition = 32 << 10         // bytes of an event's id
 )
+
+// errAlarm interrupts a Reader, so that its feed can do its periodic work.
+var errAlarm = errors.New("the feed's alarm has rung")
 
 // A feed is the server-sent events of one request. The id of an event is the position behind it.
 type feed struct {
-	*Door
-	w            http.ResponseWriter
-	conn         net.Conn
+	output
 	client       ingest.Client
 	topic, group string
-	autoCommit   bool
 	reader       Reader
-	broker       string // of the message that is being delivered
+	jumps        []Jump // for the next event
 
-	memory     membudget.Lease     // for the batch that is being delivered
-	watchdog   *membudget.Watchdog // of memory
-	batchBytes int                 // the part of memory that the stored form of the batch takes
+	alarm    *time.Timer
+	nextBeat time.Time
+
+	autoCommit     bool
+	unacknowledged []sentBatch
 }
 
 func (d *Door) getEvents(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error {
-	f := &feed{Door: d, w: w, conn: httpguard.VisitorOf(r).Conn, client: c, topic: topic, memory: d.o.Budget.Lease(membudget.Output)}
+	f := &feed{output: d.newOutput(w, r), client: c, topic: topic}
 	defer f.release()
 	from, err := f.readQuery(r)
 	if err != nil {
@@ -54,25 +48,30 @@ func (d *Door) getEvents(w http.ResponseWriter, r *http.Request, c ingest.Client
 	if err := d.mayConsume(c, topic, f.group); err != nil {
 		return err
 	}
-	defer d.followers.Add(-1)
-	if d.followers.Add(1) > maxFollowers {
-		return protocol.Errorf(protocol.SystemBusy, "%d consumers read events already; try again later", maxFollowers)
+	leave, err := d.enterWait(c)
+	if err != nil {
+		return err
 	}
+	defer leave()
 	if f.reader, err = d.topics.Open(r.Context(), c, topic, f.group, from); err != nil {
 		return err
 	}
 	defer f.reader.Close()
-	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("Content-Type", "text/event-stream; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store, no-transform") // a proxy that compresses would hold events back
+	w.Header().Set("X-Accel-Buffering", "no")                 // so would nginx
 	w.Header().Set("Connection", "close")
 	if r.Method == http.MethodHead {
 		return nil
 	}
-	ctx, cancel := context.WithCancel(r.Context())
+	if f.group != "" && d.o.Sessions != nil {
+		_, leaveGroup := d.o.Sessions.Join(c, session.Member{Topic: topic, Group: f.group, Streams: true})
+		defer leaveGroup()
+	}
+	ctx, cancel := d.untilStop(r)
 	defer cancel()
-	defer context.AfterFunc(d.open, cancel)()
 	if err := f.run(ctx); ctx.Err() == nil {
-		_ = f.write("event: error", problem(protocol.AsError(err))) // if anybody still listens
+		f.writeError(err)
 	}
 	return nil
 }
@@ -86,69 +85,72 @@ func (d *Door) mayConsume(c ingest.Client, topic, group string) error {
 
 // readQuery returns where to start, "" when nothing is said.
 func (f *feed) readQuery(r *http.Request) (from string, err error) {
-	query, err := url.ParseQuery(r.URL.RawQuery)
-	if err != nil {
-		return "", invalid("query: %v", err)
-	}
-	for _, name := range slices.Sorted(maps.Keys(query)) {
-		if name != "from" && name != "group" && name != "commit" {
-			return "", invalid("query parameter %q: known are from, group, commit", name)
-		}
-	}
-	f.group, f.autoCommit = query.Get("group"), query.Has("commit")
+	q := queryOf(r, "from", "group", "commit")
+	f.group, f.autoCommit = q.Get("group"), q.Has("commit")
 	switch {
-	case f.autoCommit && (query.Get("commit") != "auto" || f.group == ""):
-		return "", invalid("commit: want auto, and a group")
-	case f.group != "" && query.Has("from"):
-		return "", invalid("from: a group goes on from its position; leave out one of the two")
+	case f.autoCommit && (q.Get("commit") != "auto" || f.group == ""):
+		q.fail("commit: want auto, and a group")
+	case f.group != "" && q.Has("from"):
+		q.fail("from: a group goes on from its position; leave out one of the two")
 	}
-	return cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("from")), nil
+	return cmp.Or(r.Header.Get("Last-Event-ID"), q.Get("from")), q.err
 }
 
+// run sends events until something fails. A slow reader is not cut off: it may not know to connect again.
 func (f *feed) run(ctx context.Context) error {
-	// With an id from the start, who is cut off before the first message misses none.
-	err := f.flush("retry: 1000\n" + f.id() + "\n\n")
+	f.unhurried, f.nextBeat = true, time.Now().Add(heartbeat)
+	if f.autoCommit {
+		f.limitSendBuffer()
+		defer func() { _ = f.commitAcknowledged(context.WithoutCancel(ctx)) }() // the stream has ended anyway
+	}
+	// With an id from the start, who is cut off before the first message misses none. After a jump it keeps its own id
+	// instead, and so learns of the jump at its next connection.
+	first := "retry: 1000\n"
+	if f.collectJumps(); len(f.jumps) == 0 {
+		first += f.id() + "\n"
+	}
+	err := f.flush(first + "\n")
 	for err == nil {
-		beat, cancel := context.WithTimeout(ctx, heartbeat)
-		err = f.reader.Follow(beat,
-			func(bytes int) error { return f.reserve(ctx, bytes) },
-			func(batch []message.Message) error { return f.deliver(ctx, batch) })
-		cancel()
-		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-			if err = f.mayConsume(f.client, f.topic, f.group); err == nil {
-				err = f.flush(":\n\n")
-			}
+		if err = f.follow(ctx); errors.Is(err, errAlarm) {
+			err = cmp.Or(f.beat(), f.commitAcknowledged(ctx))
 		}
 	}
 	return err
 }
 
-func (f *feed) id() string { return "id: " + f.reader.Position() }
+// follow delivers messages until the alarm rings.
+func (f *feed) follow(ctx context.Context) error {
+	pause := time.Until(f.nextBeat)
+	if len(f.unacknowledged) > 0 {
+		pause = commitPause
+	}
+	round, ring := context.WithCancelCause(ctx)
+	defer ring(nil)
+	f.alarm = time.AfterFunc(pause, func() { ring(errAlarm) })
+	defer f.alarm.Stop()
+	return f.reader.Follow(round,
+		func(bytes int) error { return f.reserve(ctx, bytes) },
+		func(batch []message.Message) error { return f.deliver(ctx, batch) })
+}
 
-// reserve replaces the lease by one for a batch of the given bytes, and watches the consumer while it holds them.
-func (f *feed) reserve(ctx context.Context, bytes int) error {
-	f.batchBytes = bytes
-	size := min(4*bytes, bytes+f.o.MaxMessage) // bodies may be compressed
-	if f.release(); size <= membudget.Allowance {
+// beat checks the client's rights and sends a comment, if that is due.
+func (f *feed) beat() error {
+	if time.Now().Before(f.nextBeat) {
 		return nil
 	}
-	if err := f.memory.Acquire(ctx, size); err != nil {
+	f.nextBeat = time.Now().Add(heartbeat)
+	if err := f.mayConsume(f.client, f.topic, f.group); err != nil {
 		return err
 	}
-	f.watchdog = watchResponse(&f.memory, f.w, f.conn)
-	return nil
+	return f.flush(":\n\n")
 }
 
-// watchResponse fails the response if its client stalls while other requests wait for the lease.
-func watchResponse(lease *membudget.Lease, w http.ResponseWriter, conn net.Conn) *membudget.Watchdog {
-	bePatient(w)
-	return lease.WatchOutput(func(error) { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) },
-		func() int64 { return rawsocket.Unsent(conn) })
-}
+func (f *feed) id() string { return "id: " + f.reader.Position() }
 
-func (f *feed) release() {
-	f.watchdog.Stop()
-	f.memory.Release()
+func (f *feed) collectJumps() {
+	if r, ok := f.reader.(JumpReporter); ok { // Reader is released without the method
+		f.jumps = append(f.jumps, r.TakeJumps()...)
+	}
 }
 
 func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
@@ -156,13 +158,14 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 	if err := f.mayConsume(f.client, f.topic, f.group); err != nil { // it may have lost the right
 		return err
 	}
-	bePatient(f.w)
+	f.renewDeadline()
 	permit := f.ingest.Permit(f.client, f.group)
 	for i := range batch {
-		if f.broker = f.reader.Pass(&batch[i]); permit.Selective(f.topic) && permit.MayDeliver([]byte(f.topic), batch[i].Properties) != nil {
+		broker := f.reader.Pass(&batch[i])
+		if permit.Selective(f.topic) && permit.MayDeliver([]byte(f.topic), batch[i].Properties) != nil {
 			continue
 		}
-		if err := f.writeMessage(ctx, &batch[i]); err != nil {
+		if err := f.writeMessage(ctx, broker, &batch[i]); err != nil {
 			return err
 		}
 	}
@@ -178,71 +181,36 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 	if !f.autoCommit {
 		return nil
 	}
-	return f.reader.Commit(ctx)
-}
-
-// plainBody returns the decompressed body of m, within the lease. ok is false if it cannot be decompressed.
-// The batch stays leased while plainBody waits for more memory, and the decompressed body is dropped meanwhile.
-func (f *feed) plainBody(ctx context.Context, m *message.Message) (body []byte, ok bool, err error) {
-	if m.SysFlag&message.Compressed == 0 {
-		return m.Body, true, nil
-	}
-	for {
-		f.inflating.Lock()
-		body, err = message.Decompress(m.SysFlag, m.Body, f.o.MaxMessage)
-		f.inflating.Unlock()
-		if err != nil {
-			return m.Body, false, nil
-		}
-		missing := f.batchBytes + cap(body) - f.memory.Size()
-		if len(body) <= largeBody || missing <= 0 {
-			return body, true, nil
-		}
-		f.watchdog.Stop()
-		if f.memory.TryGrow(missing) {
-			f.watchdog = watchResponse(&f.memory, f.w, f.conn)
-			return body, true, nil
-		}
-		if err := f.memory.Grow(ctx, max(missing, firstLease)); err != nil {
-			return nil, false, err
-		}
-		f.watchdog = watchResponse(&f.memory, f.w, f.conn)
-	}
+	return f.commitBatch(ctx)
 }
 
 // writeMessage sends the event of a message.
-func (f *feed) writeMessage(ctx context.Context, m *message.Message) error {
-	body, plain, err := f.plainBody(ctx, m)
-	if err != nil {
-		return err
-	}
+func (f *feed) writeMessage(ctx context.Context, broker string, m *message.Message) error {
+	f.collectJumps()
 	e := eventOf(m)
-	e.Broker, e.Compressed = f.broker, !plain
-	out := f.watchdog.Writer(f.w)
-	if _, err := io.WriteString(out, f.id()+"\ndata: "); err != nil {
+	e.Broker, e.Jumps, f.jumps = broker, f.jumps, nil
+	if _, err := io.WriteString(f, f.id()+"\ndata: "); err != nil {
 		return err
 	}
-	if err := e.encode(out, body); err != nil {
+	if err := f.writeEvent(ctx, e, m); err != nil {
 		return err
 	}
-	_, err = io.WriteString(out, "\n\n")
+	_, err := io.WriteString(f, "\n\n")
 	return err
 }
 
-// write sends one small event.
-func (f *feed) write(head string, data any) error {
-	text, err := json.Marshal(data)
-	if err != nil {
-		return err
-	}
-	_, err = (&net.Buffers{[]byte(head + "\ndata: "), text, []byte("\n\n")}).WriteTo(f.w)
-	return err
+// writeError sends the last event, if anybody still listens.
+func (f *feed) writeError(err error) {
+	bePatient(f.w)
+	_, _ = io.WriteString(f, "event: error\ndata: ")
+	_ = writeJSON(f, problem(protocol.AsError(err)), 0, 0)
+	_, _ = io.WriteString(f, "\n\n")
 }
 
 // flush sends what has been written, and text behind it.
 func (f *feed) flush(text string) error {
-	bePatient(f.w)
-	if _, err := io.WriteString(f.w, text); err != nil {
+	f.renewDeadline()
+	if _, err := io.WriteString(f, text); err != nil {
 		return err
 	}
 	return http.NewResponseController(f.w).Flush()

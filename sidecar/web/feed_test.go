@@ -17,7 +17,7 @@ func TestDecompressedEventWaitsForItsMemory(t *testing.T) {
 		others, want := d.o.Budget.Lease(membudget.Output), strings.Repeat("x", 1<<20)
 		others.TryGrow(9 << 20)
 		time.AfterFunc(time.Second, others.Release)
-		f := feed{Door: d, w: httptest.NewRecorder(), memory: d.o.Budget.Lease(membudget.Output)}
+		f := output{Door: d, w: httptest.NewRecorder(), memory: d.o.Budget.Lease(membudget.Output)}
 		defer f.release()
 		m, began := message.Message{SysFlag: message.Compressed | message.CompressionZstd, Body: []byte(zstdStream(want))}, time.Now()
 		if err := f.reserve(t.Context(), 20_000); err != nil {

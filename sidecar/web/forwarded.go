@@ -3,12 +3,15 @@ package web
 import (
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/httpforward"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/protocol/cargo"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -73,10 +76,18 @@ func (p *submission) storeForwarded() error {
 		return err
 	}
 	p.body.release()
-	var o outcome
+	var o totals
 	o.add(stored)
 	o.respond(p.w, o)
 	return nil
+}
+
+// passTTL names the sender of a message with a time to live, if that is a sidecar without a cursor. The engine then
+// accepts any value, as it does from other sidecars.
+func (p *submission) passTTL(m *ingest.Message) {
+	if fromSidecar(p.r) && slices.ContainsFunc(m.Properties, func(given ingest.Property) bool { return given.Name == outcome.PropertyTTL }) {
+		m.Encoded = message.AppendProperty(nil, cargo.PropertyEdge, p.r.Header.Get(httpforward.HeaderEdge))
+	}
 }
 
 // slowPart is how many bytes of a forwarded body must arrive within each time limit.

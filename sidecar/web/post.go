@@ -32,7 +32,7 @@ type submission struct {
 }
 
 // postWith returns the handler of the submissions whose format a function reads.
-func (d *Door) postWith(read formatReader) func(http.ResponseWriter, *http.Request, ingest.Client, string) error {
+func (d *Door) postWith(read formatReader) topicHandler {
 	return func(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error {
 		return d.post(w, r, c, topic, read)
 	}
@@ -132,6 +132,7 @@ func (p *submission) store(messages []ingest.Message) error {
 			return err
 		}
 		p.mark(&messages[i])
+		p.passTTL(&messages[i])
 	}
 	stored, err := p.ingest.Put(p.r.Context(), p.client, p.topic, messages)
 	p.partAtStop(p.w) // the stop may have begun meanwhile
@@ -148,6 +149,7 @@ func (p *submission) store(messages []ingest.Message) error {
 		size = 0
 	}
 	if p.body.releaseAllBut(size); size > 0 {
+		bePatient(p.w)
 		defer watchResponse(&p.body.staging, p.w, httpguard.VisitorOf(p.r).Conn).Stop()
 	}
 	acknowledge(p.w, stored, p.format.batch)

@@ -94,7 +94,7 @@ type partWriter struct {
 	attributeBytes int // of each message
 	part           []ingest.Message
 	partBytes      int
-	stored         outcome
+	stored         totals
 }
 
 func (w *partWriter) add(record []byte) error {
@@ -107,6 +107,7 @@ func (w *partWriter) add(record []byte) error {
 	m := w.format.attributes
 	m.Body = record
 	w.mark(&m)
+	w.passTTL(&m)
 	w.part, w.partBytes = append(w.part, m), w.partBytes+size
 	return nil
 }

@@ -19,7 +19,7 @@ var (
 
 // record passes the outcome of a producer's request to ingest. Browsers, probes and consumers are not producers.
 func (d *Door) record(r *http.Request, err error) {
-	reads := r.Method == http.MethodHead || r.Method == http.MethodOptions && !fromSidecar(r) ||
+	reads := r.PathValue("group") != "" || r.Method == http.MethodHead || r.Method == http.MethodOptions && !fromSidecar(r) ||
 		r.Method == http.MethodGet && !strings.HasSuffix(r.URL.Path, "/messages")
 	if reads || fromSidecar(r) && r.Context().Err() != nil { // a sidecar repeats a request that its link has cut
 		return

@@ -69,7 +69,7 @@ func (p *submission) storeRelayed() error {
 	if err != nil {
 		return err
 	}
-	var o outcome
+	var o totals
 	o.add(stored)
 	ack := api.Acknowledge(request, o.status(p.w) == http.StatusAccepted)
 	if ack.Rest == nil {

@@ -23,7 +23,7 @@ func (d *Door) mountRelay() {
 	relay := withShipperLogin(d.aboutTopic(d.postWith(relayFormatOf)))
 	for _, method := range []string{http.MethodPost, http.MethodPut} {
 		d.mux.Handle(method+path, relay)
-		d.mux.Handle(method+path+"/", relay)
+		d.handle(method+path+"/{path...}", relay)
 	}
 }
 

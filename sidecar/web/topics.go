@@ -39,12 +39,16 @@ func (t localTopics) Open(_ context.Context, _ ingest.Client, topic, group, from
 		r.at, err = t.path.End(topic)
 		return r, err
 	}
-	if from != "" && from != "first" {
-		if r.at, err = t.path.ParsePosition(from); err != nil {
+	var seen ingest.Position
+	resumes := from != "" && from != "first"
+	if resumes {
+		if seen, err = t.path.ParsePosition(from); err != nil {
 			return nil, err
 		}
 	}
-	r.at, err = t.path.Resume(topic, group, r.at)
+	if r.at, err = t.path.Resume(topic, group, seen); err == nil && resumes {
+		err = r.noteMoves(seen)
+	}
 	return r, err
 }
 
@@ -60,10 +64,45 @@ type localReader struct {
 	path         *ingest.Path
 	topic, group string
 	at           ingest.Position
+	jumps        []Jump
+}
+
+// noteMoves notes where a reader resumes elsewhere than it has asked for. seen is nil if its id is of another spool.
+func (r *localReader) noteMoves(seen ingest.Position) error {
+	end, err := r.path.End(r.topic)
+	for id, to := range r.at[:min(len(r.at), len(end))] {
+		switch {
+		case seen == nil:
+			r.jumps = append(r.jumps, Jump{Cause: JumpRestored, Queue: int32(id), From: -1, To: to})
+		case id >= len(seen) || seen[id] == to:
+		case seen[id] > end[id]:
+			r.jumps = append(r.jumps, Jump{Cause: JumpRestored, Queue: int32(id), From: seen[id], To: to})
+		default:
+			r.jumps = append(r.jumps, Jump{Cause: JumpReset, Queue: int32(id), From: seen[id], To: to})
+		}
+	}
+	return err
 }
 
 func (r *localReader) Follow(ctx context.Context, reserve func(int) error, deliver func([]message.Message) error) error {
-	return r.path.FollowReserving(ctx, r.topic, r.at, reserve, deliver)
+	return r.path.FollowWith(ctx, r.topic, r.at, ingest.Follower{Reserve: reserve, Deliver: deliver, Moved: r.move})
+}
+
+// move implements ingest.Follower.Moved.
+func (r *localReader) move(queue int32, from, to int64, jumped bool) {
+	r.at = r.at.Behind(&message.Message{QueueID: queue, QueueOffset: to - 1})
+	switch {
+	case jumped && to > from:
+		r.jumps = AddJump(r.jumps, Jump{Cause: JumpDeleted, Queue: queue, From: from, To: to})
+	case jumped:
+		r.jumps = AddJump(r.jumps, Jump{Cause: JumpRestored, Queue: queue, From: from, To: to})
+	}
+}
+
+// TakeJumps implements JumpReporter.
+func (r *localReader) TakeJumps() (jumps []Jump) {
+	jumps, r.jumps = r.jumps, nil
+	return jumps
 }
 
 func (r *localReader) Pass(m *message.Message) string {

@@ -19,7 +19,10 @@ func rightForm(r *http.Request) string {
 	case subtree != nil && subtree[1] == "relay":
 		return "the relay stores requests for later, so it cannot respond to a query"
 	case subtree != nil:
-		return "consume with GET /v1/topics/TOPIC/events?group=GROUP, and commit with POST /v1/topics/TOPIC/groups/GROUP/position"
+		return "below /v1/topics/TOPIC/groups/GROUP, POST to /receive, /ack/HANDLE, /extend/HANDLE or /return/HANDLE; " +
+			"or consume with GET /v1/topics/TOPIC/events?group=GROUP, and commit with POST /v1/topics/TOPIC/groups/GROUP/position"
+	case strings.HasPrefix(r.URL.Path, "/v1/edges/"):
+		return "only a core serves /v1/edges/ID/commands; here, consume the topic commands"
 	case topicWithSlash.MatchString(r.URL.Path):
 		return "a topic's name has no slash, so use - or _ instead; " + basicForms
 	case strings.HasPrefix(r.URL.Path, "/v1/topics/"):
@@ -27,5 +30,5 @@ func rightForm(r *http.Request) string {
 	case r.Method == http.MethodPost || r.Method == http.MethodPut:
 		return "send with POST /v1/topics/TOPIC/messages; to relay a shipper's request to its server, put /v1/topics/TOPIC/relay before its path, or set relay_topic"
 	}
-	return basicForms + "; for monitoring, GET /healthz, /readyz, /v1/status, /metrics or /console/"
+	return basicForms + "; for monitoring, GET /healthz, /readyz, /v1/status, /metrics or /console/; GET /openapi.json lists all routes"
 }

@@ -3,6 +3,7 @@ package commands
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -32,6 +33,9 @@ type unclaimed struct {
 	mu     sync.Mutex
 	byTag  map[string]tagUse
 	topics []string // see reviewOwnTopics
+
+	receivers []*receiver // see Unclaimed
+	listed    time.Time
 }
 
 type tagUse struct {
@@ -130,6 +134,39 @@ func (s *Service) whyUnclaimed(receivers []*receiver, tag string) (cause string,
 		}
 	}
 	return cause, false
+}
+
+// Unclaimed returns for each new command a warning if no edge will take it, and else "". Listing the edges takes a pass
+// over all of them, so it trusts a list of the last second unless that leads to a warning.
+func (s *Service) Unclaimed(commands []message.Message) []string {
+	u := &s.unclaimed
+	u.mu.Lock()
+	receivers, current := u.receivers, time.Since(u.listed) < time.Second
+	u.mu.Unlock()
+	if warnings, some := s.warningsOf(receivers, commands); current && !some {
+		return warnings
+	}
+	receivers = s.receivers()
+	u.mu.Lock()
+	u.receivers, u.listed = receivers, time.Now()
+	u.mu.Unlock()
+	warnings, _ := s.warningsOf(receivers, commands)
+	return warnings
+}
+
+func (s *Service) warningsOf(receivers []*receiver, commands []message.Message) (warnings []string, some bool) {
+	warnings = make([]string, len(commands))
+	byTag := map[string]string{}
+	for i := range commands {
+		tag, _ := commands[i].Property(message.PropertyTags)
+		if _, known := byTag[tag]; !known {
+			byTag[tag], _ = s.whyUnclaimed(receivers, tag)
+		}
+		if cause := byTag[tag]; cause != "" {
+			warnings[i], some = fmt.Sprintf("no edge will take a command with the tag %.128q: %s", tag, cause), true
+		}
+	}
+	return warnings, some
 }
 
 // Problems implements health.Part. The subject of a problem is the tag or the topic.

@@ -283,6 +283,7 @@ func (s *pullStream) groupStats(topic, group string) *stats.Group {
 func (p *Puller) appendResult(dst []byte, q *pull, records *spool.Records, result spool.ReadResult) []byte {
 	code := pullCode(result.Status, q.offset)
 	if code == protocol.Success && q.measureOnly {
+		p.advanceEpoch(q, q.offset, nil)
 		return appendMeasure(dst, q, records, result)
 	}
 	q.groupCounts.SetPlace(q.queue.ID(), result.Next)

@@ -31,7 +31,7 @@ func listGroups(r *request, s store) (any, error) {
 	page, unacknowledged := pageOf(p, all), s.UnacknowledgedByGroup()
 	for i := range page.Items {
 		if g := &page.Items[i]; !g.Restricted {
-			g.Members, g.DeadLetters = len(s.Clients.Members(g.Name)), s.deadLetterCount(r, g.Name)
+			g.Members, g.DeadLetters = s.Clients.Count(g.Name), s.deadLetterCount(r, g.Name)
 			g.Unacknowledged = unacknowledged[g.Name]
 		}
 	}
@@ -79,7 +79,7 @@ func showGroup(r *request, s store) (any, error) {
 	lags := s.lagByTopic(name, list)
 	slices.SortStableFunc(lags, func(a, b GroupTopic) int { return cmp.Compare(b.Lag, a.Lag) })
 	d := GroupDetail{Group: sumLag(name, lags), Clients: s.members(name), ByTopic: head(lags), Queues: s.groupQueues(name, list, p)}
-	d.Members, d.DeadLetters = len(s.Clients.Members(name)), s.deadLetterCount(r, name)
+	d.Members, d.DeadLetters = s.Clients.Count(name), s.deadLetterCount(r, name)
 	d.UnacknowledgedByTopic = map[string]int64{}
 	for _, topic := range s.Offsets.Topics(name) {
 		n, _ := s.Unacknowledged(name, topic)

@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/apps/session"
+	"github.com/sluicemq/sluice/internal/apps/workqueue"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -19,21 +19,24 @@ import (
 // later commit makes up for the others, and until then they can only repeat messages.
 func (b *Brokers) Commit(ctx context.Context, c ingest.Client, topic, group, text string) (complete bool, err error) {
 	at, err := parsePosition(text)
-	if err = cmp.Or(checkGroup(group), err); err != nil {
+	if err = cmp.Or(workqueue.CheckGroup(group), err); err != nil {
 		return false, err
 	}
-	route, err := b.routes.get(ctx, topic, routeAge)
+	route, err := b.routes.get(ctx, topic, session.RouteAge)
 	if err != nil {
 		return false, err
 	}
-	shared, release := b.share(c)
+	queues := at.queues()
+	if len(route.Brokers) == 0 && len(queues) > 0 {
+		return false, session.ErrNoTopic(topic)
+	}
+	shared, release := b.Sessions.Share(c)
 	defer release()
 	s := source{shared, topic, group}
-	queues := at.queues()
 	brokers := slices.DeleteFunc(slices.Clone(route.Brokers), func(g *lookup.Broker) bool {
 		return !slices.ContainsFunc(queues, func(q queue) bool { return q.broker == g.Name })
 	})
-	asked := b.preferResponsive(brokers)
+	asked := b.Sessions.PreferResponsive(brokers)
 	errs := make([]error, len(asked))
 	var calls sync.WaitGroup
 	for i, broker := range asked {
@@ -47,7 +50,7 @@ func (b *Brokers) Commit(ctx context.Context, c ingest.Client, topic, group, tex
 	}
 	calls.Wait()
 	for _, err := range errs {
-		if isDenial(err) || errcode.Is(err, protocol.InvalidParameter) {
+		if session.IsDenial(err) || errcode.Is(err, protocol.InvalidParameter) {
 			return false, err
 		}
 	}
@@ -64,7 +67,7 @@ func (s *source) commit(ctx context.Context, to *lookup.Broker, id int32, at pla
 		h := &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: s.group, Topic: s.topic, QueueID: id, CommitOffset: at.offset}
 		req := protocol.NewRequest(protocol.UpdateConsumerOffset, h, nil)
 		req.AddField(queueepoch.Field, at.epoch.String())
-		_, err := s.call(ctx, callTimeout, to, req)
+		_, err := s.Call(ctx, session.CallTimeout, to, req)
 		return err
 	}
 	err := send()
@@ -74,14 +77,4 @@ func (s *source) commit(ctx context.Context, to *lookup.Broker, id int32, at pla
 		}
 	}
 	return err
-}
-
-func checkGroup(group string) error {
-	if err := message.ValidateGroup(group); err != nil {
-		return protocol.Errorf(protocol.InvalidParameter, "%v", err)
-	}
-	if strings.HasPrefix(group, message.SystemGroupPrefix) {
-		return protocol.Errorf(protocol.NoPermission, "the consumer group %s is the brokers' own", group)
-	}
-	return nil
 }

@@ -45,7 +45,7 @@ func (b *Brokers) writableRoute(ctx context.Context, topic string, maxAge time.D
 	case exists:
 		return &lookup.Route{Topic: topic, Brokers: brokers}, nil
 	case !keyed:
-		brokers = b.preferResponsive(brokers)
+		brokers = b.Sessions.PreferResponsive(brokers)
 	}
 	creator := *brokers[message.QueueOf([]byte(topic), len(brokers))]
 	if lookup.IsCommandTopic(topic) {
@@ -68,18 +68,6 @@ func (b *Brokers) explainMissing(ctx context.Context, topic string) error {
 	return protocol.Errorf(protocol.TopicNotExist, "topic %s does not exist, and no broker creates topics; run 'sluice topic create'", topic)
 }
 
-// preferResponsive returns the responsive ones of some broker groups, or else those with a master, or else all.
-func (b *Brokers) preferResponsive(all []*lookup.Broker) []*lookup.Broker {
-	for _, unwanted := range []func(*lookup.Broker) bool{
-		func(g *lookup.Broker) bool { return !b.responsive(g) }, func(g *lookup.Broker) bool { return g.Address == "" },
-	} {
-		if some := slices.DeleteFunc(slices.Clone(all), unwanted); len(some) > 0 {
-			return some
-		}
-	}
-	return all
-}
-
 // place sets the queue of each message, and divides the messages among the broker groups of a writableRoute. An ordering
 // key selects the queue that RocketMQ clients select. The other messages stay together, in the group of the idempotency key
 // if there is one. All commands take the first queue, as those of 'sluice edge send' do.
@@ -89,7 +77,7 @@ func (b *Brokers) place(route *lookup.Route, messages []message.Message, key str
 	if key != "" {
 		home = groupOfKey(route.Brokers, key)
 	} else {
-		candidates := b.preferResponsive(route.Brokers)
+		candidates := b.Sessions.PreferResponsive(route.Brokers)
 		home = candidates[rand.N(len(candidates))]
 	}
 	unordered := protocol.MessageQueue{BrokerName: home.Name, QueueID: rand.N(home.Write)}

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/apps/session"
+	"github.com/sluicemq/sluice/internal/apps/workqueue"
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/internal/sched/wake"
@@ -24,9 +26,11 @@ const clockMargin = time.Minute
 // starts the next watch. A queue whose request has failed keeps its place, and gets a new watch with the next route.
 type reader struct {
 	source
+	brokers *Brokers
 	at      position
-	sorted  []queue // of at
-	current *watch  // whose batch is being delivered
+	jumps   []web.Jump // since the last TakeJumps
+	sorted  []queue    // of at
+	current *watch     // whose batch is being delivered
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
@@ -43,7 +47,7 @@ type watch struct {
 	master *lookup.Broker
 	cancel context.CancelFunc
 
-	at    place
+	at    destination
 	found backlog
 	err   error
 }
@@ -55,7 +59,7 @@ func (b *Brokers) Open(ctx context.Context, c ingest.Client, topic, group, from 
 		at, err = parsePosition(from)
 	}
 	if err == nil && group != "" {
-		err = checkGroup(group)
+		err = workqueue.CheckGroup(group)
 	}
 	if err != nil {
 		return nil, err
@@ -64,11 +68,9 @@ func (b *Brokers) Open(ctx context.Context, c ingest.Client, topic, group, from 
 	if err != nil {
 		return nil, err
 	}
-	b.mu.Lock()
-	own := b.newSessionLocked(c) // its long polls end with its connections
-	b.mu.Unlock()
+	own := b.Sessions.Open(c, nil) // its long polls end with its connections
 	r := &reader{
-		source: source{own, topic, group}, at: at,
+		source: source{own, topic, group}, brokers: b, at: at,
 		routes: make(chan *lookup.Route, 1), ended: make(chan *watch), watches: map[queue]*watch{}, stalled: map[string]bool{},
 	}
 	r.ctx, r.cancel = context.WithCancel(ctx)
@@ -105,7 +107,7 @@ func (r *reader) skipToEnd(route *lookup.Route) error {
 	for _, broker := range route.Brokers {
 		for id := range broker.Read {
 			end, err := r.end(r.ctx, broker, id)
-			if isDenial(err) {
+			if session.IsDenial(err) {
 				return err
 			}
 			if err != nil {
@@ -120,8 +122,8 @@ func (r *reader) skipToEnd(route *lookup.Route) error {
 
 // pollRoute passes the topic's route to Follow again and again.
 func (r *reader) pollRoute() {
-	for wake.Sleep(r.ctx, routeAge) {
-		route, err := r.brokers.routes.get(r.ctx, r.topic, routeAge)
+	for wake.Sleep(r.ctx, session.RouteAge) {
+		route, err := r.Route(r.ctx, r.topic, session.RouteAge)
 		if err != nil {
 			r.warn(err)
 			continue
@@ -180,7 +182,7 @@ func (r *reader) watch(q queue, master *lookup.Broker) {
 		if placed {
 			w.at, w.found, w.err = r.await(ctx, master, q.id, at, longPoll)
 		} else {
-			w.at, w.err = r.start(ctx, master, q.id, since)
+			w.at.place, w.err = r.start(ctx, master, q.id, since)
 		}
 		select {
 		case r.ended <- w:
@@ -198,12 +200,12 @@ func (r *reader) advance(w *watch, reserve func(bytes int) error, deliver func([
 	if w.err != nil || r.stalled[w.master.Address] { // each further fetch would hold up the other groups for a timeout
 		return r.tolerate(w.err)
 	}
-	r.at.places[w.queue] = w.at
+	r.moveTo(w.queue, w.at)
 	if w.found.messages > 0 {
 		if err := reserve(w.found.bytes); err != nil {
 			return err
 		}
-		next, batch, err := r.fetch(r.ctx, w.master, w.id, w.at, w.found.messages)
+		next, batch, err := r.fetch(r.ctx, w.master, w.id, w.at.place, w.found.messages)
 		if err != nil {
 			r.stalled[w.master.Address] = true
 			return cmp.Or(reserve(0), r.tolerate(err))
@@ -212,15 +214,29 @@ func (r *reader) advance(w *watch, reserve func(bytes int) error, deliver func([
 		if err := deliver(batch); err != nil {
 			return err
 		}
-		r.at.places[w.queue] = next
+		r.moveTo(w.queue, next)
 	}
 	r.watch(w.queue, w.master)
 	return nil
 }
 
+// moveTo gives a queue the place that its broker has named, and notes if that is a jump.
+func (r *reader) moveTo(q queue, next destination) {
+	if from := r.at.places[q].offset; next.jump != "" && next.offset != from {
+		r.jumps = web.AddJump(r.jumps, web.Jump{Cause: next.jump, Broker: q.broker, Queue: q.id, From: from, To: next.offset})
+	}
+	r.at.places[q] = next.place
+}
+
+// TakeJumps implements web.JumpReporter.
+func (r *reader) TakeJumps() (jumps []web.Jump) {
+	jumps, r.jumps = r.jumps, nil
+	return jumps
+}
+
 // tolerate returns the error of a broker if it ends the stream, and else logs it.
 func (r *reader) tolerate(err error) error {
-	if err == nil || isDenial(err) {
+	if err == nil || session.IsDenial(err) {
 		return err
 	}
 	r.warn(err)
@@ -261,5 +277,5 @@ func (r *reader) Commit(ctx context.Context) error {
 func (r *reader) Close() {
 	r.cancel()
 	r.tasks.Wait()
-	r.close()
+	r.Session.Close()
 }

@@ -11,10 +11,7 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-const (
-	routeAge        = time.Second // for which a route counts as current
-	maxCachedRoutes = 16384
-)
+const maxCachedRoutes = 16384
 
 // A routeCache has the routes of topics, with the broker groups that are away. All callers share it, because the Door
 // has checked their right to a topic.
@@ -31,8 +28,7 @@ type cachedRoute struct {
 	checked time.Time
 }
 
-// get returns a topic's route, which is not older than maxAge unless no name server responds. A topic that does not
-// exist has a route without brokers. The caller must not change the route.
+// get implements session.Options.Route.
 func (c *routeCache) get(ctx context.Context, topic string, maxAge time.Duration) (*lookup.Route, error) {
 	c.mu.Lock()
 	last := c.byTopic[topic]

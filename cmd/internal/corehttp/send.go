@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/apps/session"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -22,7 +23,8 @@ const (
 
 // A sending is one call of Store.
 type sending struct {
-	*session
+	*session.Session
+	brokers  *Brokers
 	header   protocol.PutMessagesRequest
 	messages []message.Message // QueueOffset is the number of each in its HTTP request
 	results  []ingest.Stored
@@ -32,10 +34,10 @@ type sending struct {
 // Store implements ingest.Options.Store. Each broker group stores all of its messages or none. Only ordering keys
 // lead to more than one group.
 func (b *Brokers) Store(ctx context.Context, c ingest.Client, topic string, messages []message.Message, marks []landing.Mark) ([]ingest.Stored, error) {
-	shared, release := b.share(c)
+	shared, release := b.Sessions.Share(c)
 	defer release()
-	s := sending{session: shared, header: protocol.PutMessagesRequest{Topic: topic}, messages: messages, results: make([]ingest.Stored, len(messages))}
-	maxAge, first := routeAge, int64(0)
+	s := sending{Session: shared, brokers: b, header: protocol.PutMessagesRequest{Topic: topic}, messages: messages, results: make([]ingest.Stored, len(messages))}
+	maxAge, first := session.RouteAge, int64(0)
 	if len(marks) > 0 { // another host may already have used a newer route for the key
 		s.header.Key, s.header.Fingerprint, first, maxAge = marks[0].Cursor.String(), marks[0].Fingerprint, marks[0].Sequence, 0
 	}
@@ -67,7 +69,7 @@ func (s *sending) attempt(ctx context.Context, maxAge time.Duration) error {
 		s.followKey(ctx, &parts[0])
 	}
 	if i := slices.IndexFunc(parts, func(p part) bool { return p.broker.Address == "" }); i >= 0 {
-		return errAway(parts[i].broker)
+		return session.ErrAway(parts[i].broker)
 	}
 	for _, p := range parts {
 		if err := s.put(ctx, p); err != nil {
@@ -81,15 +83,15 @@ func (s *sending) attempt(ctx context.Context, maxAge time.Duration) error {
 // groups have changed since the first request. A group that does not respond is taken not to have the key: otherwise
 // each outage would stop all keys.
 func (s *sending) followKey(ctx context.Context, p *part) {
-	route, err := s.brokers.routes.get(ctx, s.header.Topic, routeAge) // with the groups that are no longer writable
+	route, err := s.Route(ctx, s.header.Topic, session.RouteAge) // with the groups that are no longer writable
 	if err != nil {
 		return
 	}
 	for _, other := range route.Brokers {
-		if other.Name == p.broker.Name || !s.brokers.responsive(other) {
+		if other.Name == p.broker.Name || !s.Responsive(other) {
 			continue
 		}
-		if _, err := s.call(ctx, callTimeout, other, protocol.NewRequest(protocol.PutMessages, &s.header, nil)); err == nil {
+		if _, err := s.Call(ctx, session.CallTimeout, other, protocol.NewRequest(protocol.PutMessages, &s.header, nil)); err == nil {
 			p.broker = other
 			for i := range s.messages {
 				s.messages[i].QueueID %= max(other.Write, 1)
@@ -112,9 +114,9 @@ func (s *sending) put(ctx context.Context, p part) (err error) {
 		}
 	}
 	s.header.Queues = p.broker.Write
-	resp, err := s.call(ctx, sendTimeout, p.broker, protocol.NewRequest(protocol.PutMessages, &s.header, body))
+	resp, err := s.Call(ctx, sendTimeout, p.broker, protocol.NewRequest(protocol.PutMessages, &s.header, body))
 	if errcode.Is(err, protocol.ServiceNotAvailable) { // such as a full disk
-		s.brokers.avoid(p.broker)
+		s.Avoid(p.broker)
 	}
 	if err != nil {
 		return err

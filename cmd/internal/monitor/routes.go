@@ -33,7 +33,7 @@ func (m *Monitor) Mount(mux *http.ServeMux) {
 
 // mountRole adds the readiness and the metrics of one role below a path.
 func (m *Monitor) mountRole(mux *http.ServeMux, path, role string) {
-	mux.HandleFunc("GET "+path+"/readyz", func(w http.ResponseWriter, _ *http.Request) { writeReadiness(w, m.ready(role)) })
+	mux.Handle("GET "+path+"/readyz", ReadinessHandler(func() error { return m.ready(role) }))
 	mux.Handle("GET "+path+"/metrics", m.metricsHandler(m.Sources.only(role)))
 }
 
@@ -76,6 +76,11 @@ func (m *Monitor) probe(role string, query url.Values) error {
 type readiness struct {
 	Status string `json:"status"`
 	Reason string `json:"reason,omitempty"`
+}
+
+// ReadinessHandler returns the probe that responds with the result of a check.
+func ReadinessHandler(check func() error) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { writeReadiness(w, check()) }
 }
 
 func writeReadiness(w http.ResponseWriter, err error) {

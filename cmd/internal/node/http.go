@@ -5,7 +5,9 @@ import (
 	"net"
 
 	"github.com/sluicemq/sluice/cmd/internal/corehttp"
+	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/sockets"
@@ -37,9 +39,11 @@ func (n *Node) openHTTP(c *configs.Config, inputs *sockets.Set) error {
 		return err
 	}
 	door := web.New(web.Options{
-		Path: path, Core: brokers, Listeners: []net.Listener{listener}, TLS: tlsConfig, AllowedHosts: c.HTTP.AllowedHosts,
-		MaxBody: max(corehttp.MaxBody, int64(c.Broker.MaxMessage)), MaxMessage: int(c.Broker.MaxMessage), Budget: n.budget.GRPC, Health: &n.routes, Logger: log,
+		Path: path, Core: brokers, Sessions: brokers.Sessions, Listeners: []net.Listener{listener}, TLS: tlsConfig, AllowedHosts: c.HTTP.AllowedHosts,
+		MaxBody: max(corehttp.MaxBody, int64(c.Broker.MaxMessage)), MaxMessage: int(c.Broker.MaxMessage), Budget: n.budget.GRPC,
+		Health: &n.routes, Ready: monitor.ReadinessHandler(brokers.Ready), Logger: log,
 	})
+	n.monitor.Health.Add(health.Process, door)
 	n.closers = append(n.closers, listener.Close)
 	n.supervisor.add(string(BrokerHTTP), func(ctx context.Context) error { return brokers.Run(ctx, door.Run) })
 	n.addListener(BrokerHTTP, listener.Addr().String())
