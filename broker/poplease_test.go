@@ -75,18 +75,22 @@ func TestLeaseDoesNotHideAnAcknowledgementLostInACrash(t *testing.T) {
 
 func TestHeartbeatsDoNotRenewTheDeliveryOfACrashedEndpoint(t *testing.T) {
 	fixture.Slow(t)
-	for _, ordered := range []bool{false, true} {
+	for _, c := range []struct{ ordered, closes bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 		simulate(t, func(t *testing.T) {
 			e := start(t, t.TempDir(), nil)
 			e.createTopic("T", 1)
 			e.fill("T", 0, 3, "")
 			crashed := connect(t, e.addr)
-			wantBodies(t, "the lost response", crashed.popLeased(ordered, "first").messages, numbered(0, 3))
-			crashed.leave()
+			wantBodies(t, "the lost response", crashed.popLeased(c.ordered, "first").messages, numbered(0, 3))
+			if c.closes {
+				crashed.leave()
+			} else {
+				e.renewFor(time.Minute)
+			}
 			e.renewFor(50 * time.Second)
-			wantBodies(t, "within the term", e.popLeased(ordered, "second").messages, nil)
+			wantBodies(t, "within the term", e.popLeased(c.ordered, "second").messages, nil)
 			e.renewFor(30 * time.Second)
-			wantBodies(t, "after it", e.popLeased(ordered, "second").messages, numbered(0, 3))
+			wantBodies(t, "after it", e.popLeased(c.ordered, "second").messages, numbered(0, 3))
 		})
 	}
 }

@@ -105,7 +105,9 @@ func testEventsGoOnBehindTheLastEventID(t *testing.T) {
 	fresh, _ := upstreamOf(t, nil)
 	fresh.mustLines("orders", "SFO", "x", "y")
 	fresh.events("?from=first", "").want("x", "y")
-	fresh.events("", id).want("x", "y") // an id of another spool skips nothing
+	if first := fresh.events("", id).next(); *first.Body != "x" || first.Jumps[0].Cause != web.JumpRestored {
+		t.Errorf("an id of another spool leads to %+v", first)
+	}
 	fresh.commitEvents("g", id, http.StatusConflict)
 }
 

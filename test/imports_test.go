@@ -163,7 +163,7 @@ var neighbours = map[string][]string{
 var keep, talk = []string{"spool/..."}, []string{"client", "client/...", "remoting/..."}
 
 // outside are packages that the layers do not bind: tests that span them.
-var outside = []string{"test/...", "internal/testing/memnet", "internal/testing/memfs", "internal/testing/hostclock", "cmd/nodetest", "internal/testing/natstest", "internal/testing/kafkatest", "internal/testing/pgtest", "internal/testing/mqtttest", "internal/rocketmq/grpcapi/grpctest", "internal/delivery/forward/forwardtest", "internal/testing/fixture", "internal/testing/testbin"}
+var outside = []string{"test/...", "internal/testing/memnet", "internal/testing/memfs", "internal/testing/hostclock", "cmd/nodetest", "internal/testing/natstest", "internal/testing/kafkatest", "internal/testing/pgtest", "internal/testing/mqtttest", "internal/rocketmq/grpcapi/grpctest", "internal/testing/apitest", "internal/delivery/forward/forwardtest", "internal/testing/fixture", "internal/testing/testbin"}
 
 func TestImportsPointDown(t *testing.T) {
 	for _, e := range imports(t) {

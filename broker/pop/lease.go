@@ -37,8 +37,8 @@ type lease struct {
 	clock clock
 	*term
 	began      int64
-	doubtUntil atomic.Int64            // 0 unless it is in doubt
-	carriers   map[*remoting.Conn]bool // of its pops; guarded by leaseTable.mu
+	doubtUntil atomic.Int64             // 0 unless it is in doubt
+	carriers   map[*remoting.Conn]int64 // the connections of its pops, and when each last named it; guarded by leaseTable.mu
 }
 
 // A term is how long a consumer counts as running. All its leases share it. Times are in ms by the clock.
@@ -117,19 +117,19 @@ func (t *leaseTable) grant(name string, carrier *remoting.Conn) *lease {
 		l = t.beginLocked(name, new(term))
 	}
 	if carrier != nil {
-		l.carriers[carrier] = true
+		l.carriers[carrier] = t.clock.now()
 	}
 	l.renew()
 	return l
 }
 
 func (t *leaseTable) beginLocked(name string, shared *term) *lease {
-	t.byName[name] = &lease{name: name, clock: t.clock, term: shared, began: t.clock.now(), carriers: map[*remoting.Conn]bool{}}
+	t.byName[name] = &lease{name: name, clock: t.clock, term: shared, began: t.clock.now(), carriers: map[*remoting.Conn]int64{}}
 	return t.byName[name]
 }
 
 // review returns the lease that a request names, or nil. It first replaces one whose connection has broken; see popext.Broken.
-func (t *leaseTable) review(name string, req *protocol.Command) *lease {
+func (t *leaseTable) review(name string, from *remoting.Conn, req *protocol.Command) *lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l, now := t.byName[name], t.clock.now()
@@ -138,8 +138,12 @@ func (t *leaseTable) review(name string, req *protocol.Command) *lease {
 	}
 	ago, broken := millisField(req, popext.Broken)
 	broken = broken && l.began < now-ago
-	for carrier := range l.carriers {
-		broken = broken || carrier.Closed()
+	for carrier, heard := range l.carriers {
+		if carrier == from {
+			l.carriers[carrier] = now
+		} else if carrier.Closed() || now-heard > leaseTerm.Milliseconds() { // its endpoint has crashed, or has lost its power
+			broken = true
+		}
 	}
 	if !broken {
 		return l

@@ -17,7 +17,7 @@ func (s *stream) notify(req *protocol.Command, w *remoting.Writer) {
 	}
 	client, subscribes := req.Fields.Get(popext.Client)
 	if after, ends := millisField(req, popext.EndLease); ends && err == nil { // which must not create a deleted group again
-		held := s.leases.review(leaseName(string(h.ConsumerGroup), client), req)
+		held := s.leases.review(leaseName(string(h.ConsumerGroup), client), s.conn, req)
 		s.leases.dismiss(held, s.conn)
 		s.endLease(held, after)
 		s.answerWith(req, w, nil, &protocol.NotificationResponse{})
@@ -56,7 +56,7 @@ func (s *stream) notify(req *protocol.Command, w *remoting.Writer) {
 
 // subscribe responds to a notification with popext.Client.
 func (s *stream) subscribe(req *protocol.Command, w *remoting.Writer, sub *subject, client []byte) {
-	s.leases.review(leaseName(sub.group, client), req).renew()
+	s.leases.review(leaseName(sub.group, client), s.conn, req).renew()
 	start := want{subject: sub, fromLast: true}
 	start.age, start.hasAge = millisField(req, popext.Age)
 	if topic, ok := s.Topics.Get(sub.topic); ok && start.hasAge && !s.started(&start, topic.ReadQueueNums) && s.Spool.Suspended() == nil {

@@ -203,7 +203,7 @@ func (s *stream) read(req *protocol.Command) error {
 			return protocol.Errorf(protocol.InvalidParameter, "the client id has %d bytes, at most %d are allowed", len(client), maxClientID)
 		}
 		s.want.lease, s.want.invisible = leaseName(sub.group, client), leaseTerm.Milliseconds()
-		s.leases.review(s.want.lease, req)
+		s.leases.review(s.want.lease, s.conn, req)
 	}
 	return nil
 }

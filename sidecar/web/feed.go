@@ -29,7 +29,6 @@ type feed struct {
 	client       ingest.Client
 	topic, group string
 	reader       Reader
-	jumps        []Jump // for the next event
 
 	alarm    *time.Timer
 	nextBeat time.Time
@@ -103,13 +102,8 @@ func (f *feed) run(ctx context.Context) error {
 		f.limitSendBuffer()
 		defer func() { _ = f.commitAcknowledged(context.WithoutCancel(ctx)) }() // the stream has ended anyway
 	}
-	// With an id from the start, who is cut off before the first message misses none. After a jump it keeps its own id
-	// instead, and so learns of the jump at its next connection.
-	first := "retry: 1000\n"
-	if f.collectJumps(); len(f.jumps) == 0 {
-		first += f.id() + "\n"
-	}
-	err := f.flush(first + "\n")
+	// With an id from the start, who is cut off before the first message misses none.
+	err := f.flush("retry: 1000\n" + f.id() + "\n\n")
 	for err == nil {
 		if err = f.follow(ctx); errors.Is(err, errAlarm) {
 			err = cmp.Or(f.beat(), f.commitAcknowledged(ctx))
@@ -147,12 +141,6 @@ func (f *feed) beat() error {
 
 func (f *feed) id() string { return "id: " + f.reader.Position() }
 
-func (f *feed) collectJumps() {
-	if r, ok := f.reader.(JumpReporter); ok { // Reader is released without the method
-		f.jumps = append(f.jumps, r.TakeJumps()...)
-	}
-}
-
 func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 	defer f.release()
 	if err := f.mayConsume(f.client, f.topic, f.group); err != nil { // it may have lost the right
@@ -186,9 +174,11 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 
 // writeMessage sends the event of a message.
 func (f *feed) writeMessage(ctx context.Context, broker string, m *message.Message) error {
-	f.collectJumps()
 	e := eventOf(m)
-	e.Broker, e.Jumps, f.jumps = broker, f.jumps, nil
+	e.Broker = broker
+	if r, ok := f.reader.(JumpReporter); ok { // Reader is released without the method
+		e.Jumps = r.TakeJumps()
+	}
 	if _, err := io.WriteString(f, f.id()+"\ndata: "); err != nil {
 		return err
 	}

@@ -154,6 +154,7 @@ func (o *output) writeReceived(ctx context.Context, queue *workqueue.Queue, resu
 		m := &result.Messages[i]
 		e := eventOf(&m.Message)
 		e.Handle, e.Attempt = queue.Handle(m), workqueue.Attempt(m)
+		delete(e.Properties, "ORIGIN_GROUP") // brokers add it to a retry
 		if o.o.Core != nil {
 			e.Broker = m.Broker()
 		}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/testing/apitest"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
@@ -114,12 +115,12 @@ func (c *core) startB() {
 }
 
 func (c *core) login(name, password, host string, config *tls.Config) user {
-	return user{c.t, &http.Client{Transport: &http.Transport{
+	return user{c.t, &http.Client{Transport: apitest.Check(c.t, &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: config,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 			return c.network.DialFrom(ctx, netip.MustParseAddr(host), address)
 		},
-	}}, name, password}
+	})}, name, password}
 }
 
 // manage sends an operator's request to some brokers. body is JSON.
@@ -256,6 +257,8 @@ func (s *stream) read() (bodies []string) {
 				}
 				if fixture.Must(s.t, json.Unmarshal([]byte(value), &e)); e.Error != "" {
 					e.Body = new("error: " + e.Error)
+				} else {
+					apitest.CheckEvent(s.t, []byte(value))
 				}
 				bodies, s.events = append(bodies, *e.Body), append(s.events, e.Event)
 			}

@@ -122,7 +122,7 @@ func TestResetMovesAStreamAndOutranksOlderIDs(t *testing.T) {
 		c.post(hostA+positionOfG, before).want(http.StatusNoContent)
 		c.manage(protocol.InvokeBrokerToResetOffset, &protocol.ResetOffsetRequest{Topic: "t", Group: "g", QueueID: protocol.Some[int32](-1), IsForce: true}, "", brokerB)
 		time.Sleep(30 * time.Second)
-		s.want("0", "1")
+		s.want("0", "1").wantJumps("2 reset 2")
 		c.post(hostA+positionOfG, before).want(http.StatusNoContent)
 		c.open(hostB+events+"?group=g", "Last-Event-ID: "+before).want("0", "1")
 		c.post(hostA+positionOfG, s.id).want(http.StatusNoContent)

@@ -28,6 +28,15 @@ type membership struct {
 	mu       sync.Mutex
 	topics   map[string]bool        // that the client sends to
 	consumer *protocol.ConsumerData // nil for a producer
+	sent     time.Time              // of the last heartbeat
+}
+
+// isLapsing reports whether a registration needs a heartbeat soon. Brokers close the connection of one that has lapsed,
+// and would take that for a break.
+func (m *membership) isLapsing() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.sent.IsZero() && time.Since(m.sent) > time.Minute
 }
 
 // addTopics reports whether one of the topics is new.
@@ -83,7 +92,7 @@ func newConsumer(group string) *protocol.ConsumerData {
 func (m *membership) heartbeat(clientID string) (beat *protocol.HeartbeatData, topics []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	beat = &protocol.HeartbeatData{ClientID: clientID}
+	beat, m.sent = &protocol.HeartbeatData{ClientID: clientID}, time.Now()
 	if m.stream.Load() != nil { // else questions about transactions would use up their attempts
 		topics = slices.Sorted(maps.Keys(m.topics))
 	}

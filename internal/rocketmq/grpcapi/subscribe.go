@@ -64,6 +64,9 @@ func (s *session) noteAlive(group string, topics ...string) {
 			s.tasks.Go(func() { s.renew(sub) })
 		}
 	}
+	if s.member.isLapsing() { // the client's heartbeats go to another endpoint
+		s.tasks.Go(func() { _ = s.register(s.ctx) })
+	}
 }
 
 // subscribe returns a subscription once its age is known, which takes at most lookupTimeout.

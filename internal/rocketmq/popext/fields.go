@@ -7,7 +7,8 @@ const (
 	// client's lease lasts. A notification with it renews that lease, and subscribes the group to the topic.
 	Client = "SLUICE_CLIENT"
 	// Broken, beside Client, is how long ago the client's connection has last broken. The earlier deliveries may not have
-	// reached it, so only their acknowledgements renew them. The same holds once the connection of their pop has closed.
+	// reached it, so only their acknowledgements renew them. The same holds once the connection of their pop has closed,
+	// or has not named the client for a minute.
 	Broken = "SLUICE_BROKEN"
 	// EndLease makes such a notification end the lease instead, so long after its last renewal. Its connection may then close.
 	EndLease = "SLUICE_END_LEASE"
