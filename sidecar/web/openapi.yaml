@@ -321,7 +321,7 @@ components:
 
   schemas:
     Name: {type: string, pattern: "^[%|a-zA-Z0-9_-]+$"}
-    Duration: {type: string, examples: [30s]}
+    Duration: {type: string, pattern: "^([0-9.]+ ?[a-zA-Zµ]+ ?)+$|^0$", examples: [30s]}
     Level: {type: string, enum: [memory, written, flushed, upstream], description: How safe a message is.}
     Warning: {type: string, description: "At a core, why no edge will take a message of the topic `commands`. It is stored all the same."}
     Properties: {type: object, additionalProperties: {type: string}}
