@@ -29,7 +29,7 @@ func (b *Broker) CommandBroker(ctx context.Context) (string, error) {
 // GroupPositions returns the position of each consumer group that is connected to a queue's topic or has an offset in it.
 func (b *Broker) GroupPositions(q *spool.Queue) map[string]outcome.Position {
 	all := map[string]outcome.Position{}
-	for _, group := range slices.Concat(b.offsets.Groups(q.Topic()), b.clients.Groups(q.Topic())) {
+	for _, group := range slices.Concat(b.committedGroups(q.Topic()), b.clients.Groups(q.Topic())) {
 		retries := []string{message.RetryTopic(group), pop.RetryTopic(q.Topic(), group, protocol.PopRetryV1), pop.RetryTopic(q.Topic(), group, protocol.PopRetryV2)}
 		lags := func(topic string) bool { return b.lags(group, topic) }
 		all[group] = outcome.Position{

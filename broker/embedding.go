@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -19,5 +21,13 @@ func (b *Broker) ClientConn(clientID string) (clients.Conn, bool) {
 // HasConsumers reports whether a consumer group subscribes to a topic, has an offset in it, or has
 // pulled from it during the last day.
 func (b *Broker) HasConsumers(topic string) bool {
-	return b.stats.HasGroups(topic) || len(b.clients.Groups(topic)) > 0 || len(b.offsets.Groups(topic)) > 0
+	return b.stats.HasGroups(topic) || len(b.clients.Groups(topic)) > 0 || len(b.committedGroups(topic)) > 0
+}
+
+// committedGroups returns the groups that have an offset in a topic. Apache's tools delete a group and leave its offsets.
+func (c *core) committedGroups(topic string) []string {
+	return slices.DeleteFunc(c.offsets.Groups(topic), func(group string) bool {
+		_, exists := c.groups.Get(group)
+		return !exists
+	})
 }

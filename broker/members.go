@@ -125,6 +125,9 @@ func (m *membership) announceReader(_ context.Context, c *remoting.Conn, req *pr
 	if len(req.Body) > maxBody || protocol.UnmarshalRequest(req.Body, &beat) != nil || len(beat.ConsumerDataSet) != 1 {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "want a heartbeat with one consumer group, of at most %d bytes", maxBody)
 	}
+	if err := checkGroupNames(&beat); err != nil {
+		return nil, err
+	}
 	m.clients.AddReader(c, beat.ClientID, beat.ConsumerDataSet[0])
 	return handler.Success(), nil
 }

@@ -172,6 +172,10 @@ var (
 		"consumer heartbeat": {protocol.Heartbeat, func(p *peer, name string) *protocol.Command {
 			return p.beat(protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: name}}})
 		}},
+		"reader": {protocol.AnnounceReader, func(p *peer, name string) *protocol.Command {
+			body, _ := protocol.Marshal(&protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: name}}})
+			return p.call(protocol.AnnounceReader, nil, body)
+		}},
 		"producer heartbeat": {protocol.Heartbeat, func(p *peer, name string) *protocol.Command {
 			return p.beat(protocol.HeartbeatData{ClientID: "c", ProducerDataSet: []protocol.ProducerData{{GroupName: name}}})
 		}},

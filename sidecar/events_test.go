@@ -5,10 +5,13 @@ import (
 	"encoding/json"
 	"net/http"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/streams"
@@ -197,4 +200,25 @@ func testStreamRetainsUntilAGroupOfEventsHasCommitted(t *testing.T) {
 	}
 	s.commitEvents("g", e.id, http.StatusNoContent)
 	await(t, "room", func() bool { return send() == http.StatusOK })
+}
+
+func TestIDOfOtherMessagesSkipsNothing(t *testing.T) { bubble(t, testIDOfOtherMessagesSkipsNothing) }
+
+func testIDOfOtherMessagesSkipsNothing(t *testing.T) {
+	s, _ := upstreamOf(t, oneQueue(10))
+	s.mustLines("orders", "", "old0", "old1")
+	ids := []string{s.events("?from=first", "").want("old0", "old1"), s.events("", "").id}
+	withoutTimes := ids[0][:strings.LastIndex(ids[0], ".")] // as earlier releases write it
+	s.events("", withoutTimes)
+	s.commitEvents("early", withoutTimes, http.StatusNoContent)
+	s.drained("up", "orders")
+	s.request(protocol.DeleteTopicInBroker, &protocol.TopicRequest{Topic: "orders"}, nil)
+	time.Sleep(time.Second)
+	s.mustLines("orders", "", "new0", "new1", "new2")
+	for _, id := range ids {
+		s.commitEvents("g", id, http.StatusConflict)
+		if got := s.events("", id).next(); *got.Body != "new0" || !slices.Equal(got.Jumps, []web.Jump{{Cause: web.JumpRestored, From: 2}}) {
+			t.Errorf("the id %s leads to %+v", id, got)
+		}
+	}
 }

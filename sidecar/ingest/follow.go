@@ -30,6 +30,15 @@ func (p *Path) End(topic string) (Position, error) {
 	return end, err
 }
 
+// StoreTime returns that of a message, in ms since 1970, or -1 if the spool does not have it.
+func (p *Path) StoreTime(topic string, queue int32, offset int64) int64 {
+	q := p.o.Spool.LookupQueue([]byte(topic), queue)
+	if q == nil || offset < q.Min() || offset >= q.Max() {
+		return -1
+	}
+	return p.o.Spool.StoreTime(q, offset)
+}
+
 // readQueues are none of a topic that is not there.
 func (p *Path) readQueues(topic string) (int, error) {
 	t, ok := p.o.Engine.Topics().Get(topic)

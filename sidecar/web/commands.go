@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"path"
 	"slices"
@@ -180,17 +179,8 @@ func (d *Door) postCommand(w http.ResponseWriter, r *http.Request, c ingest.Clie
 
 // read reads the parameters and the body.
 func (p *commanding) read() (err error) {
-	q := queryOf(p.r, "ttl", "wait", "timeout")
-	p.edges, p.wait = p.r.PathValue("edges"), q.Get("wait")
-	p.ttl, p.timeout = q.duration("ttl", 0, time.Millisecond, math.MaxInt64), q.duration("timeout", defaultCommandWait, time.Millisecond, maxCommandWait)
-	if _, known := commandWaits[p.wait]; !known && q.Has("wait") {
-		q.fail("wait: want stored, consumed or reply, have %.64q", p.wait)
-	}
-	if _, err := path.Match(p.edges, ""); err != nil {
-		q.fail("%.64q is neither an edge's id, a pattern nor all", p.edges)
-	}
 	p.format.key, err = idempotencyKeyOf(p.r.Header)
-	if err = cmp.Or(q.err, err); err != nil {
+	if err = cmp.Or(p.readQuery(), err); err != nil {
 		return err
 	}
 	if httpguard.LacksLength(p.r) {
@@ -204,6 +194,33 @@ func (p *commanding) read() (err error) {
 		return malformed("a command needs a body")
 	}
 	return p.checkSize(len(p.body.text))
+}
+
+func (p *commanding) readQuery() (err error) {
+	q := queryOf(p.r, "ttl", "wait", "timeout")
+	p.edges, p.wait = p.r.PathValue("edges"), q.Get("wait")
+	p.timeout = q.duration("timeout", defaultCommandWait, time.Millisecond, maxCommandWait)
+	if q.Has("ttl") {
+		p.ttl, err = outcome.ParseTTL(q.Get("ttl"))
+	}
+	_, patternErr := path.Match(p.edges, "")
+	_, known := commandWaits[p.wait]
+	switch {
+	case err != nil:
+		q.fail("%v", err)
+	case patternErr != nil:
+		q.fail("%.64q is neither an edge's id, a pattern nor all", p.edges)
+	case q.Has("wait") && !known:
+		q.fail("wait: want stored, consumed or reply, have %.64q", p.wait)
+	case q.Has("timeout") && !known:
+		q.fail("timeout limits only wait; to limit the life of the command, give ttl")
+	}
+	for header := range p.r.Header {
+		if parameterOf(header) != "" { // a delay, for one, must not be ignored
+			q.fail("the header %s applies only to /v1/topics/TOPIC/messages", header)
+		}
+	}
+	return q.err
 }
 
 // findReceivers divides the matching edges, and returns the broker that gets their commands. It fails if none can take one.

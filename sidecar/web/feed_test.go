@@ -2,6 +2,7 @@ package web
 
 import (
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
 func TestDecompressedEventWaitsForItsMemory(t *testing.T) {
@@ -26,6 +28,21 @@ func TestDecompressedEventWaitsForItsMemory(t *testing.T) {
 		body, ok, err := f.plainBody(t.Context(), &m)
 		if !ok || err != nil || string(body) != want || time.Since(began) != time.Second || f.memory.Size() < 20_000+cap(body) {
 			t.Errorf("%d bytes in a lease of %d after %v: %v", cap(body), f.memory.Size(), time.Since(began), err)
+		}
+	})
+}
+
+func FuzzLocalPosition(f *testing.F) {
+	path, err := ingest.New(ingest.Options{})
+	fixture.Must(f, err)
+	f.Add(int64(0), int64(7))
+	f.Fuzz(func(t *testing.T, first, second int64) {
+		var at localPosition
+		at.set(0, max(first, 0), 0)
+		at.set(2, max(second, 0), 0)
+		topics := localTopics{path}
+		if given, valid, err := topics.parse("t", topics.format(at)); err != nil || !slices.Equal(given, at.offsets) || !slices.Equal(valid, given) {
+			t.Errorf("%s is read as %v and %v: %v", topics.format(at), given, valid, err)
 		}
 	})
 }

@@ -73,7 +73,7 @@ paths:
         has had the group's retries and becomes its dead letter. An ordered group gets one message of each queue at a time.
       parameters:
         - {name: max, in: query, schema: {type: integer, minimum: 1, maximum: 32, default: 1}, description: The most messages to return.}
-        - {name: wait, in: query, schema: {$ref: "#/components/schemas/Duration"}, example: 0s, description: "How long to wait for a message: 20s by default, and at most 50s."}
+        - {name: wait, in: query, schema: {$ref: "#/components/schemas/Duration"}, description: "How long to wait for a message: 20s by default, and at most 50s."}
         - $ref: "#/components/parameters/invisible"
       responses:
         "200":
@@ -154,23 +154,23 @@ paths:
       responses:
         "204": {description: Done.}
         "202": {description: Some broker groups could not be reached. The next commit makes up for it.}
-        "409": {$ref: "#/components/responses/Error", description: "At an edge, the group was reset or the spool is another. Connect again."}
+        "409": {$ref: "#/components/responses/Error", description: "At an edge, the group was reset, or the id is of other messages. Connect again."}
         default: {$ref: "#/components/responses/Error"}
 
   /v1/edges/{edges}/commands:
     parameters:
-      - {name: edges, in: path, required: true, schema: {type: string}, example: shop-1, description: "An edge's id. To send, also a pattern such as `shop-*`, or `all`."}
+      - {name: edges, in: path, required: true, schema: {type: string}, example: shop-1, description: "An edge's id. To send, also a pattern such as `shop-*`, or `all`, which leave out revoked edges."}
     post:
       operationId: sendCommand
       tags: [core]
       summary: Send a command to edges, and wait for what becomes of it
       description: >-
         It needs the right to send to the topic `commands`. A command waits at the core while its edge is offline. After the timeout it can
-        still arrive, unless `ttl` has ended; one that waits for a reply expires then.
+        still arrive, unless `ttl` has ended; one that waits for a reply expires then. A reply goes only to the request that has sent the command, and not to its repeat.
       parameters:
         - {name: ttl, in: query, schema: {$ref: "#/components/schemas/Duration"}, description: The time after which no consumer gets the command. There is none by default.}
         - {name: wait, in: query, schema: {type: string, enum: [stored, consumed, reply]}, description: What to wait for at each edge.}
-        - {name: timeout, in: query, schema: {$ref: "#/components/schemas/Duration"}, example: 1s, description: "The limit of that wait: 30s by default, and at most 10m."}
+        - {name: timeout, in: query, schema: {$ref: "#/components/schemas/Duration"}, description: "The limit of that wait: 30s by default, and at most 10m. A proxy may give up after 1m."}
         - $ref: "#/components/parameters/idempotencyKey"
       requestBody: {required: true, content: {application/octet-stream: {}, "*/*": {}}}
       responses:
@@ -239,7 +239,7 @@ paths:
       operationId: readiness
       tags: [monitoring]
       summary: Tell a load balancer whether this host can serve now
-      description: An edge can if its spool takes messages. A host of a core can if it reaches a master that serves.
+      description: An edge can if its spool takes messages. A host of a core can if it reaches a name server, and a master that serves.
       responses:
         "200": {description: It can.}
         "503": {description: "It cannot. A client that has logged in or is on this host gets the `reason`."}

@@ -2,7 +2,9 @@ package web
 
 import (
 	"context"
+	"slices"
 
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -34,63 +36,67 @@ type Reader interface {
 type localTopics struct{ path *ingest.Path }
 
 func (t localTopics) Open(_ context.Context, _ ingest.Client, topic, group, from string) (_ Reader, err error) {
-	r := &localReader{path: t.path, topic: topic, group: group}
-	if group == "" && (from == "" || from == "last") {
-		r.at, err = t.path.End(topic)
-		return r, err
+	r := &localReader{localTopics: t, topic: topic, group: group}
+	var start ingest.Position
+	switch {
+	case group == "" && (from == "" || from == "last"):
+		start, err = t.path.End(topic)
+	case from == "" || from == "first":
+		start, err = t.path.Resume(topic, group, nil)
+	default:
+		start, err = r.resume(from)
 	}
-	var seen ingest.Position
-	resumes := from != "" && from != "first"
-	if resumes {
-		if seen, err = t.path.ParsePosition(from); err != nil {
-			return nil, err
-		}
-	}
-	if r.at, err = t.path.Resume(topic, group, seen); err == nil && resumes {
-		err = r.noteMoves(seen)
-	}
+	r.at = t.positionAt(topic, start)
 	return r, err
 }
 
 func (t localTopics) Commit(_ context.Context, _ ingest.Client, topic, group, position string) (bool, error) {
-	at, err := t.path.ParsePosition(position)
+	given, valid, err := t.parse(topic, position)
 	if err != nil {
 		return false, err
 	}
-	return true, t.path.Commit(topic, group, at)
+	if !slices.Equal(given, valid) {
+		return false, protocol.Errorf(protocol.PullOffsetMoved, "the position is of other messages than topic %s has; connect anew", topic)
+	}
+	return true, t.path.Commit(topic, group, given)
 }
 
 type localReader struct {
-	path         *ingest.Path
+	localTopics
 	topic, group string
-	at           ingest.Position
+	at           localPosition
 	jumps        []Jump
 }
 
-// noteMoves notes where a reader resumes elsewhere than it has asked for. seen is nil if its id is of another spool.
-func (r *localReader) noteMoves(seen ingest.Position) error {
-	end, err := r.path.End(r.topic)
-	for id, to := range r.at[:min(len(r.at), len(end))] {
+// resume returns where a reader goes on that has the id of an event, and notes where that is a jump.
+func (r *localReader) resume(id string) (ingest.Position, error) {
+	given, valid, err := r.parse(r.topic, id)
+	if err != nil {
+		return nil, err
+	}
+	start, err := r.path.Resume(r.topic, r.group, valid)
+	end, _ := r.path.End(r.topic) // Resume has its error
+	for queue, to := range start[:min(len(start), len(end))] {
 		switch {
-		case seen == nil:
-			r.jumps = append(r.jumps, Jump{Cause: JumpRestored, Queue: int32(id), From: -1, To: to})
-		case id >= len(seen) || seen[id] == to:
-		case seen[id] > end[id]:
-			r.jumps = append(r.jumps, Jump{Cause: JumpRestored, Queue: int32(id), From: seen[id], To: to})
+		case given == nil:
+			r.jumps = append(r.jumps, Jump{Cause: JumpRestored, Queue: int32(queue), From: -1, To: to})
+		case queue >= len(given) || given[queue] == to:
+		case valid[queue] > end[queue]:
+			r.jumps = append(r.jumps, Jump{Cause: JumpRestored, Queue: int32(queue), From: given[queue], To: to})
 		default:
-			r.jumps = append(r.jumps, Jump{Cause: JumpReset, Queue: int32(id), From: seen[id], To: to})
+			r.jumps = append(r.jumps, Jump{Cause: JumpReset, Queue: int32(queue), From: given[queue], To: to})
 		}
 	}
-	return err
+	return start, err
 }
 
 func (r *localReader) Follow(ctx context.Context, reserve func(int) error, deliver func([]message.Message) error) error {
-	return r.path.FollowWith(ctx, r.topic, r.at, ingest.Follower{Reserve: reserve, Deliver: deliver, Moved: r.move})
+	return r.path.FollowWith(ctx, r.topic, r.at.offsets, ingest.Follower{Reserve: reserve, Deliver: deliver, Moved: r.move})
 }
 
 // move implements ingest.Follower.Moved.
 func (r *localReader) move(queue int32, from, to int64, jumped bool) {
-	r.at = r.at.Behind(&message.Message{QueueID: queue, QueueOffset: to - 1})
+	r.at.set(queue, to, r.path.StoreTime(r.topic, queue, to-1))
 	switch {
 	case jumped && to > from:
 		r.jumps = AddJump(r.jumps, Jump{Cause: JumpDeleted, Queue: queue, From: from, To: to})
@@ -106,12 +112,14 @@ func (r *localReader) TakeJumps() (jumps []Jump) {
 }
 
 func (r *localReader) Pass(m *message.Message) string {
-	r.at = r.at.Behind(m)
+	r.at.set(m.QueueID, m.QueueOffset+1, m.StoreTimestamp)
 	return ""
 }
 
-func (r *localReader) Position() string { return r.path.FormatPosition(r.at) }
+func (r *localReader) Position() string { return r.format(r.at) }
 
-func (r *localReader) Commit(context.Context) error { return r.path.Commit(r.topic, r.group, r.at) }
+func (r *localReader) Commit(context.Context) error {
+	return r.path.Commit(r.topic, r.group, r.at.offsets)
+}
 
 func (*localReader) Close() {}

@@ -110,6 +110,7 @@ func TestCommandOverHTTPToNobodySaysSo(t *testing.T) {
 		office.call("POST", "/v1/edges/b/commands", "x", http.StatusConflict, "nothing was sent")
 		office.call("POST", "/v1/edges/a/commands?ttl=2", "x", http.StatusBadRequest, "unit")
 		office.call("POST", "/v1/edges/a/commands?wait=done", "x", http.StatusBadRequest, "consumed")
+		office.call("POST", "/v1/edges/a/commands?timeout=1m", "x", http.StatusBadRequest, "give ttl")
 		office.call("GET", "/v1/edges/all/commands", "", http.StatusBadRequest)
 		valve.call("POST", "/v1/edges/a/commands", "x", http.StatusNotFound, "only a core")
 		s.user("clerk", "Topic:orders")

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/apps/session"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/protocol"
@@ -32,8 +31,8 @@ type readiness struct {
 	err     error
 }
 
-// Ready returns nil if this host can serve requests now, because a master of the cluster responds to it and has its slaves.
-// One is enough: a broker group that is away is so for every host, and a load balancer would be left without any.
+// Ready returns nil if this host can serve requests now, because a name server responds to it, and so does a master that has
+// its slaves. One is enough: a broker group that is away is so for every host, and a load balancer would be left without any.
 func (b *Brokers) Ready() error {
 	r := &b.readiness
 	r.mu.Lock()
@@ -46,8 +45,11 @@ func (b *Brokers) Ready() error {
 }
 
 func (b *Brokers) check(ctx context.Context) error {
-	route, err := b.routes.get(ctx, b.o.Cluster, session.RouteAge) // each master registers a topic of this name
-	if err != nil {
+	route, err := b.routes.ask(ctx, b.o.Cluster) // each master registers a topic of this name
+	switch {
+	case errcode.Is(err, protocol.TopicNotExist):
+		return errNoMaster
+	case err != nil:
 		return errNoNameServer
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)

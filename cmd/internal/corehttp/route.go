@@ -36,10 +36,7 @@ func (c *routeCache) get(ctx context.Context, topic string, maxAge time.Duration
 	if time.Since(last.checked) < maxAge {
 		return last.Route, nil
 	}
-	route, _, err := c.servers.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
-		h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}
-		return c.client.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
-	})
+	route, err := c.ask(ctx, topic)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -59,4 +56,13 @@ func (c *routeCache) get(ctx context.Context, topic string, maxAge time.Duration
 	}
 	c.byTopic[topic] = cachedRoute{route, time.Now()}
 	return route, nil
+}
+
+// ask returns a topic's route from the name servers.
+func (c *routeCache) ask(ctx context.Context, topic string) (*lookup.Route, error) {
+	route, _, err := c.servers.Route(ctx, topic, func(ctx context.Context, server string) (*protocol.Command, error) {
+		h := &protocol.GetRouteInfoRequest{Topic: topic, AcceptStandardJSONOnly: true, WithAbsent: true}
+		return c.client.Call(ctx, server, protocol.NewRequest(protocol.GetRouteInfoByTopic, h, nil))
+	})
+	return route, err
 }

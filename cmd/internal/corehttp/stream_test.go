@@ -124,6 +124,9 @@ func TestReadinessFollowsTheMasters(t *testing.T) {
 		c.network.lost.Store("")
 		time.Sleep(10 * time.Second)
 		c.request(http.MethodGet, slave, "").want(http.StatusOK)
+		c.network.lost.Store(nameServer)
+		time.Sleep(2 * time.Second)
+		c.request(http.MethodGet, hostA+"/readyz", "").want(http.StatusServiceUnavailable, "no name server")
 	})
 }
 

@@ -96,7 +96,7 @@ func (r *receive) look(ctx context.Context) (failed error) {
 	for _, master := range brokers {
 		err := session.ErrAway(master)
 		if slices.Contains(asked, master) {
-			err = r.lookAt(ctx, master)
+			err = nameBroker(master, r.lookAt(ctx, master))
 		}
 		if len(r.Messages) > 0 {
 			return nil
@@ -106,6 +106,16 @@ func (r *receive) look(ctx context.Context) (failed error) {
 		}
 	}
 	return failed
+}
+
+// nameBroker adds the name of a broker to its denial. Each has its own users and groups.
+func nameBroker(master *lookup.Broker, err error) error {
+	if !session.IsDenial(err) {
+		return err
+	}
+	denial := *protocol.AsError(err)
+	denial.Remark = "broker " + master.Name + ": " + denial.Remark
+	return &denial
 }
 
 // brokers returns where to look, in order. The order is random, so that one broker's backlog holds up no other's messages.
