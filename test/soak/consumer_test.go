@@ -40,6 +40,9 @@ func (c *consumer) catchUp() error {
 	c.passing.Lock()
 	defer c.passing.Unlock()
 	err := errors.Join(c.readTopic(readings), c.readTopic(commands))
+	if c.site.kind == core {
+		err = errors.Join(err, c.readTopic(workerDeadLetters))
+	}
 	if err != nil {
 		c.site.sdk.ForgetRoutes()
 	}
@@ -83,13 +86,25 @@ func (c *consumer) readQueue(ctx context.Context, q client.Queue) error {
 
 func (c *consumer) record(queue ledger.Queue, m *client.Message) {
 	r := ledger.Record{Site: c.site.name, Queue: queue, Offset: m.QueueOffset, Stored: c.site.storedAt(m.StoreTimestamp)}
-	if _, err := fmt.Sscan(string(m.Body), &r.ID); err != nil || !bytes.Equal(m.Body, body(r.ID)) {
-		c.site.fatalf("%+v has the damaged body %q", r, m.Body)
+	r.ID = c.site.identify(m.Body, r)
+	if queue.Topic == workerDeadLetters {
+		if isPoison(r.ID) { // any other reading must still have been handled
+			c.site.must(c.site.ledger.Finish(r.ID))
+		}
+		return
 	}
 	c.site.must(c.site.ledger.Store(r))
 	if c.site.kind == core && queue.Topic == readings {
 		c.site.database.noteAtCore(r.ID)
 	}
+}
+
+// identify returns the id in a body. It fails the run if the body is damaged, and then prints its source.
+func (r *run) identify(text []byte, source any) (id ledger.ID) {
+	if _, err := fmt.Sscan(string(text), &id); err != nil || !bytes.Equal(text, body(id)) {
+		r.fatalf("%+v has the damaged body %q", source, text)
+	}
+	return id
 }
 
 func (c *consumer) position() ledger.Offsets {

@@ -17,6 +17,7 @@ const (
 	httpPort     = 9801
 	namesrvPort  = 9876
 	gatewayPort  = 9443
+	coreHTTPPort = 9890
 	adminAddress = "127.0.0.1:9880"
 
 	readings = "readings"
@@ -34,6 +35,7 @@ admin: {listen: ` + adminAddress + `}
 `
 	coreConfig = `cluster: {members: [{members}]}
 gateway: {listen: "0.0.0.0:9443", advertise: "{gateways}", authority: "{dir}/authority.pem"}
+http: {listen: "0.0.0.0:9890"}
 access:
   authentication: true
   authorization: true

@@ -85,7 +85,7 @@ func outlastRetention(st step) {
 	start(st.hosts...)
 }
 
-// sendBulk fills a twentieth of the core's store, at a pace that its consumer, its route and the running edges can follow.
+// sendBulk fills a twentieth of the core's store, at a pace that its consumer, its workers, its route and the running edges can follow.
 func (at *site) sendBulk() {
 	at.filling.Lock()
 	defer at.filling.Unlock()
@@ -94,5 +94,7 @@ func (at *site) sendBulk() {
 	}
 	at.sleep(pollInterval)
 	at.await("the core's consumer", at.consumer.catchUp)
+	due := time.Now().Add(-2 * invisibleTime) // an abandoned delivery need not hold up the filling
+	at.await("the workers", func() error { return at.workedOff(due) })
 	at.must(at.inDatabase(time.Now()))
 }

@@ -45,6 +45,7 @@ var checks = []struct {
 }{
 	{"new messages in both directions", (*soak).flowing},
 	{"every message, or a report of the gap at both ends", (*soak).delivered},
+	{"each reading handled by a worker, or as a dead letter if it is poison", (*soak).workedOff},
 	{"the core's readings in the database", (*soak).inDatabase},
 	{"the edges' gap records in the database", (*soak).gapsInDatabase},
 	{"a status without problems", (*soak).healthy},
@@ -62,6 +63,7 @@ func TestSoak(t *testing.T) {
 	s.startDatabase()
 	s.startCore()
 	s.startEdges()
+	s.startWorkers()
 	s.background.Go(s.watch)
 	s.background.Go(s.followCommands)
 	for _, at := range s.sites() {
@@ -79,6 +81,7 @@ func TestSoak(t *testing.T) {
 
 	stopTraffic()
 	s.await("the last messages", func() error { return s.delivered(time.Now().Add(maxDelay)) })
+	s.await("the workers' last readings", func() error { return s.workedOff(time.Now().Add(maxDelay)) })
 	s.must(s.inDatabase(time.Now()))
 	s.concludeRollouts()
 	s.await("a list of edges without problems", s.fleetHealthy)

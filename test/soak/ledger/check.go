@@ -67,6 +67,19 @@ func (l *Ledger) Missing(before time.Time) error {
 	return missing.err()
 }
 
+// Unfinished returns the messages that were due before a time, that a site has stored in a topic, and that are not finished.
+func (l *Ledger) Unfinished(site, topic string, before time.Time) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	unfinished := findings{kind: "unfinished"}
+	for _, r := range l.records {
+		if e := l.entries[r.ID]; r.Site == site && r.Queue.Topic == topic && e.due().Before(before) && !e.finished {
+			unfinished.add(site, e)
+		}
+	}
+	return unfinished.err()
+}
+
 // Flows returns an error unless a message that was sent at one site after a time has reached another.
 func (l *Ledger) Flows(from, to string, since time.Time) error {
 	l.mu.Lock()

@@ -46,6 +46,7 @@ type entry struct {
 	id           ID
 	acknowledged bool
 	mayRepeat    bool
+	finished     bool     // by the work queue
 	excused      []string // the sites that need not store it
 	records      []Record
 	readAt       []string // the sites whose consumer has read it, even from a disk that is gone
@@ -108,6 +109,17 @@ func (l *Ledger) Store(r Record) error {
 	e := l.entries[r.ID]
 	e.records, e.readAt = append(e.records, r), append(e.readAt, r.Site)
 	l.records = append(l.records, r)
+	return nil
+}
+
+// Finish records that the work queue is done with a message, and fails if no such message was sent.
+func (l *Ledger) Finish(id ID) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if id < 0 || int(id) >= len(l.entries) {
+		return fmt.Errorf("message %d is finished, but was never sent", id)
+	}
+	l.entries[id].finished = true
 	return nil
 }
 

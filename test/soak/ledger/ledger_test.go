@@ -96,6 +96,16 @@ func TestRecordThatNobodySentIsRejected(t *testing.T) {
 	}
 }
 
+func TestStoredMessageMustBeFinishedOnceDue(t *testing.T) {
+	h := newHistory(t)
+	h.acknowledge(reading, delayed(time.Hour))
+	h.store("core", 0, 1)
+	if h.Unfinished("core", queue.Topic, start.Add(time.Minute)) == nil {
+		t.Error("the unfinished message was not found")
+	}
+	fixture.Must(t, h.Finish(0), h.Unfinished("core", queue.Topic, start.Add(time.Minute)))
+}
+
 func TestRestoredSiteNeedsExactlyTheCommandsAfterItsBackup(t *testing.T) {
 	h := newHistory(t)
 	h.acknowledge(command, command)
