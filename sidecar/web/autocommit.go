@@ -3,6 +3,8 @@ package web
 import (
 	"context"
 	"time"
+	"errors"
+	"net"
 
 	"github.com/sluicemq/sluice/internal/apps/session"
 	"github.com/sluicemq/sluice/internal/net/rawsocket"
@@ -33,10 +35,20 @@ func (f *feed) limitSendBuffer() {
 	}
 }
 
+// arrived returns how many of the flushed bytes the reader's host has acknowledged. Chunks and TLS add bytes to those
+// in the socket, so it errs towards too few.
+func (f *feed) arrived() int64 {
+	unsent := rawsocket.Unsent(f.conn)
+	if errors.Is(f.conn.SetReadDeadline(time.Time{}), net.ErrClosed) { // a stop has closed the socket, which then tells nothing
+		return 0
+	}
+	return f.written - unsent
+}
+
 // commitBatch commits the batch that has just been flushed, now or in a later commitAcknowledged.
 func (f *feed) commitBatch(ctx context.Context) error {
 	if len(f.unacknowledged) == 0 {
-		if rawsocket.Unsent(f.conn) == 0 {
+		if f.arrived() == f.written {
 			return f.reader.Commit(ctx)
 		}
 		f.alarm.Reset(commitPause)
@@ -45,11 +57,11 @@ func (f *feed) commitBatch(ctx context.Context) error {
 	return nil
 }
 
-// commitAcknowledged commits the batches that have left the socket. Chunks and TLS only add bytes, so it errs towards too few.
-// A commit that is lost can only repeat messages, so it fails only if the stream must end.
+// commitAcknowledged commits the batches that have arrived. A commit that is lost can only repeat messages, so it
+// fails only if the stream must end.
 func (f *feed) commitAcknowledged(ctx context.Context) error {
 	position := ""
-	for arrived := f.written - rawsocket.Unsent(f.conn); len(f.unacknowledged) > 0 && f.unacknowledged[0].written <= arrived; {
+	for arrived := f.arrived(); len(f.unacknowledged) > 0 && f.unacknowledged[0].written <= arrived; {
 		position, f.unacknowledged = f.unacknowledged[0].position, f.unacknowledged[1:]
 	}
 	if position == "" {

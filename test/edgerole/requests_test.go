@@ -97,6 +97,7 @@ var otherRequests = []protocol.RequestCode{
 	protocol.AuthGetUser, protocol.AuthListUser, protocol.AuthCreateACL, protocol.AuthUpdateACL, protocol.AuthDeleteACL,
 	protocol.AuthGetACL, protocol.AuthListACL, protocol.UpdateEdges, protocol.ListAudit,
 	protocol.InspectEdge, protocol.ManageEdge, protocol.ListRollouts, protocol.StartRollout, protocol.ListCommands, protocol.PutMessages, protocol.ReadMessages,
+	protocol.AnnounceReader,
 }
 
 // request returns a request that has the names in all fields that any code has for them. It claims to be the admin's.

@@ -1,15 +1,13 @@
 package rawsocket
 
 import (
-	"math"
 	"net"
 	"syscall"
 	"unsafe"
 )
 
 // Unsent returns the bytes in the kernel's send buffer that the peer has not acknowledged, or 0 if
-// that is unknown. After Close it counts everything as unacknowledged.
-// conn may be a TLS connection. Unsent may be called during a Write.
+// that is unknown. conn may be a TLS connection. Unsent may be called during a Write.
 func Unsent(conn net.Conn) int64 {
 	if outer, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = outer.NetConn()
@@ -18,10 +16,9 @@ func Unsent(conn net.Conn) int64 {
 	if !ok {
 		return 0
 	}
-	n := int32(math.MaxInt32)
+	var n int32
 	if raw, err := socket.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			n = 0 // and stays so after a failure
+		_ = raw.Control(func(fd uintptr) { // a failure leaves n at 0
 			_, _, _ = syscall.Syscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&n)))
 		})
 	}
