@@ -87,7 +87,8 @@ func (c *core) addLag(r *brokerstats.Reading, ages bool) {
 	r.Lag = r.GroupLag.Sum()
 	r.Consumers, r.LagAge = map[string]int{}, map[string]time.Duration{}
 	for _, g := range r.GroupLag.Top {
-		if r.Consumers[g.Name] = c.clients.Count(g.Name); ages {
+		r.Consumers[g.Name] = c.clients.Count(g.Name)
+		if ages {
 			r.LagAge[g.Name] = c.lagAge(store, g.Name, list[g.Name])
 		}
 	}

@@ -79,7 +79,8 @@ func followBacklog(t *testing.T, size int64) (*backlog, net.Conn) {
 
 func awaitCount(t *testing.T, count *atomic.Int64, want int64) {
 	t.Helper()
-	if await(time.Minute, func() bool { return count.Load() >= want }); count.Load() < want {
+	await(time.Minute, func() bool { return count.Load() >= want })
+	if count.Load() < want {
 		t.Fatalf("the count stays at %d, below %d", count.Load(), want)
 	}
 }

@@ -105,7 +105,8 @@ func (f *feed) run(ctx context.Context) error {
 	// With an id from the start, who is cut off before the first message misses none.
 	err := f.flush("retry: 1000\n" + f.id() + "\n\n")
 	for err == nil {
-		if err = f.follow(ctx); errors.Is(err, errAlarm) {
+		err = f.follow(ctx)
+		if errors.Is(err, errAlarm) {
 			err = cmp.Or(f.beat(), f.commitAcknowledged(ctx))
 		}
 	}

@@ -40,7 +40,8 @@ func (o *output) Write(p []byte) (int, error) {
 func (o *output) reserve(ctx context.Context, bytes int) error {
 	o.batchBytes = bytes
 	size := min(4*bytes, bytes+o.o.MaxMessage) // bodies may be compressed
-	if o.release(); size <= membudget.Allowance {
+	o.release()
+	if size <= membudget.Allowance {
 		return nil
 	}
 	if err := o.memory.Acquire(ctx, size); err != nil {

@@ -21,7 +21,8 @@ func (s *stream) wantJumps(want ...string) {
 	var got []string
 	for i, e := range s.events {
 		for _, j := range e.Jumps {
-			if got = append(got, fmt.Sprint(i, " ", j.Cause, " ", j.From)); j.To != e.Offset {
+			got = append(got, fmt.Sprint(i, " ", j.Cause, " ", j.From))
+			if j.To != e.Offset {
 				s.t.Errorf("the jump %+v leads to offset %d", j, e.Offset)
 			}
 		}

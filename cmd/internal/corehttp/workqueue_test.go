@@ -91,7 +91,8 @@ func TestWaitingReceiveGetsALargeMessageAtOnce(t *testing.T) {
 		sent := make(chan response, 1)
 		time.AfterFunc(7*time.Second, func() { sent <- other.post(other.host+messages, body) })
 		one.receive("", body)
-		if (<-sent).want(http.StatusOK); time.Since(began) > 7600*time.Millisecond {
+		(<-sent).want(http.StatusOK)
+		if time.Since(began) > 7600*time.Millisecond {
 			t.Errorf("it came after %v", time.Since(began))
 		}
 	})
@@ -122,14 +123,16 @@ func TestOrderedGroupSetsOnlyTheFailingMessageAside(t *testing.T) {
 		w := worker{c.user, hostB}
 		for attempt := range int32(3) {
 			bad := w.receive("max=32", "bad")[0]
-			if w.receive("wait=1s"); bad.Attempt != attempt+1 {
+			w.receive("wait=1s")
+			if bad.Attempt != attempt+1 {
 				t.Errorf("attempt %d has the number %d", attempt+1, bad.Attempt)
 			}
 			w.do("return", bad, "").want(http.StatusNoContent)
 		}
 		for _, body := range []string{"next", "last"} {
 			got := w.receive("max=32", body)[0]
-			if w.do("ack", got, "").want(http.StatusNoContent); got.Attempt != 1 {
+			w.do("ack", got, "").want(http.StatusNoContent)
+			if got.Attempt != 1 {
 				t.Errorf("%s has had %d attempts", body, got.Attempt)
 			}
 		}

@@ -91,7 +91,8 @@ func TestHTTPWorkersShareAGroupThroughKillsAndAFailOver(t *testing.T) {
 	}
 	const count = 200
 	for i := range count {
-		if send(fmt.Sprint(i)); i == count/2 {
+		send(fmt.Sprint(i))
+		if i == count/2 {
 			send("poison")
 			p.switchRoles(switches["promotion while the master is down"])
 		}
