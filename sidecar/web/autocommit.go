@@ -2,9 +2,9 @@ package web
 
 import (
 	"context"
-	"time"
 	"errors"
 	"net"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/apps/session"
 	"github.com/sluicemq/sluice/internal/net/rawsocket"
