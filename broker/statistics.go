@@ -75,7 +75,7 @@ const agedQueues = 16
 func (c *core) addLag(r *brokerstats.Reading, ages bool) {
 	store, lag, list := c.Queries().CaughtUp(), map[string]int64{}, map[string][]*topics.Topic{}
 	for group, names := range c.offsets.TopicsByGroup() {
-		if _, exists := c.groups.Get(group); !exists || message.IsSystemGroup(group) {
+		if message.IsSystemGroup(group) {
 			continue
 		}
 		lag[group], list[group] = 0, store.Consumed(group, names)
