@@ -65,6 +65,8 @@ type Options struct {
 	FS       segment.FS // segment.OS
 	Logger   *slog.Logger
 	Now      func() time.Time // wall clock for data versions; time.Now
+	// Behind, if set, reports whether this replica may lack changes of its master's users. It must not wait.
+	Behind func() bool
 }
 
 // A Control decides for all servers that it is given to. Its methods are safe for concurrent use.

@@ -104,7 +104,7 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 		if g.control.refused(g, err); g.denied != nil {
 			g.denied()
 		}
-		return err
+		return g.control.unlessBehind(g, err)
 	}
 	g.claimID(req)
 	return nil

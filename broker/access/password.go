@@ -30,7 +30,7 @@ func (c *Control) SignIn(l Login, from netip.Addr) (err *protocol.Error) {
 		return nil
 	}
 	c.refused(g, err)
-	return err
+	return c.unlessBehind(g, err)
 }
 
 // Admit is SignIn for a client whose password the caller has checked against a hash.
@@ -63,7 +63,7 @@ func (c *Control) May(user string, from netip.Addr, on rights.Resource, name str
 	}
 	g := c.guardOf(user, from)
 	if g.user == g.of.nobody || g.user.disabled {
-		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "User:%.64s is deleted or disabled.", user)
+		return c.unlessBehind(g, errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "User:%.64s is deleted or disabled.", user))
 	}
 	if g.user.super || !g.of.Authorization {
 		return nil
@@ -75,7 +75,7 @@ func (c *Control) May(user string, from netip.Addr, on rights.Resource, name str
 	if err != nil {
 		c.refused(g, err)
 	}
-	return err
+	return c.unlessBehind(g, err)
 }
 
 // MayRequest returns why a user who has passed SignIn could not send a request about a topic and a group, or nil.

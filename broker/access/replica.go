@@ -13,6 +13,22 @@ import (
 
 var errReadOnly = errcode.Errorf(protocol.NoPermission, errcode.ReadOnlyReplica, "users and rules are read-only on this replica; change them on the master")
 
+var errBehind = protocol.Errorf(protocol.ServiceNotAvailable,
+	"this replica does not follow a master at present, so it may lack this user or its rights; try again")
+
+// unlessBehind returns a user's rejection, or a transient error if this replica cannot be sure of it. One that was
+// wiped or restored lacks users until it has caught up, and clients give up after a rejection. Super users are
+// configured on every host.
+func (c *Control) unlessBehind(g *guard, err *protocol.Error) *protocol.Error {
+	if err == nil || err.Code != protocol.NoPermission || len(g.name) == 0 || g.user.super {
+		return err
+	}
+	if c.o.Behind != nil && c.users.Load().readOnly() && c.o.Behind() {
+		return errBehind
+	}
+	return err
+}
+
 // replicaFiles says where a Control from NewReplicated finds its table.
 type replicaFiles struct{ dir, formerDir string }
 

@@ -243,6 +243,10 @@ func (n *Node) replicatedUsers(c *configs.Config, role string, o access.Options)
 		former = ""
 	}
 	o.FS = n.options.FS
+	o.Behind = func() bool {
+		r := n.Replica()
+		return r == nil || r.Status().State != replica.Following
+	}
 	return access.NewReplicated(dir, former, o)
 }
 
