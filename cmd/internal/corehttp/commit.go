@@ -50,7 +50,7 @@ func (b *Brokers) Commit(ctx context.Context, c ingest.Client, topic, group, tex
 	}
 	calls.Wait()
 	for _, err := range errs {
-		if session.IsDenial(err) || errcode.Is(err, protocol.InvalidParameter) {
+		if session.IsPermanent(err) {
 			return false, err
 		}
 	}

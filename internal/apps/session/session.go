@@ -148,3 +148,8 @@ func ErrNoTopic(topic string) error {
 func IsDenial(err error) bool {
 	return errcode.Is(err, protocol.NoPermission, protocol.SubscriptionGroupNotExist)
 }
+
+// IsPermanent reports whether an error is a denial or blames the request itself, so that no other broker can make up for it.
+func IsPermanent(err error) bool {
+	return IsDenial(err) || errcode.Is(err, protocol.InvalidParameter)
+}

@@ -103,7 +103,7 @@ func (q *Queue) RetryPause(ctx context.Context, d Delivery) (time.Duration, erro
 	}
 	pauses, _ := popclient.Pauses(group.GroupRetryPolicy)
 	pause := pauses[min(int(d.attempt), len(pauses))-1]
-	return time.Duration(min(max(pause, 0), popclient.MaxInvisible.Milliseconds())) * time.Millisecond, nil
+	return popclient.Invisible(pause), nil
 }
 
 // groupAt returns the settings of the group at one broker.

@@ -67,7 +67,7 @@ func (q *Queue) Receive(ctx context.Context, request Request) (Result, error) {
 		switch {
 		case len(r.Messages) > 0 || ctx.Err() != nil:
 			return Result{Messages: r.Messages}, nil
-		case isPermanent(err):
+		case session.IsPermanent(err):
 			return Result{}, err
 		case left > 0 && err != nil:
 			r.await(ctx, min(left, retryWait))
@@ -79,10 +79,6 @@ func (q *Queue) Receive(ctx context.Context, request Request) (Result, error) {
 			return Result{}, err
 		}
 	}
-}
-
-func isPermanent(err error) bool {
-	return session.IsDenial(err) || errcode.Is(err, protocol.InvalidParameter)
 }
 
 // look pops at each broker until one has messages. Its error is that of a broker that could not be asked.
@@ -101,7 +97,7 @@ func (r *receive) look(ctx context.Context) (failed error) {
 		if len(r.Messages) > 0 {
 			return nil
 		}
-		if failed == nil || isPermanent(err) {
+		if failed == nil || session.IsPermanent(err) {
 			failed = err
 		}
 	}

@@ -3,7 +3,6 @@ package grpcapi
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/aperturerobotics/protobuf-go-lite/types/known/durationpb"
 
@@ -81,5 +80,5 @@ func retryPolicy(group *protocol.SubscriptionGroupConfig, sdk protocol.Language)
 
 // millis returns a pause that a consumer can ask for as its invisible duration.
 func millis(ms int64) *durationpb.Duration {
-	return durationpb.New(time.Duration(min(max(ms, 0), popclient.MaxInvisible.Milliseconds())) * time.Millisecond)
+	return durationpb.New(popclient.Invisible(ms))
 }

@@ -17,6 +17,11 @@ import (
 // MaxInvisible is the limit of an invisible time in the gRPC protocol.
 const MaxInvisible = 12 * time.Hour
 
+// Invisible returns the invisible time for a pause in milliseconds, within the range that a consumer can ask for.
+func Invisible(ms int64) time.Duration {
+	return time.Duration(min(max(ms, 0), MaxInvisible.Milliseconds())) * time.Millisecond
+}
+
 // A Delivery is one message that a group has received. Its receipt handle is the broker's, followed by the
 // message's log offset and the end of its invisibility.
 type Delivery struct {
