@@ -56,7 +56,7 @@ func (t localTopics) Commit(_ context.Context, _ ingest.Client, topic, group, po
 		return false, err
 	}
 	if !slices.Equal(given, valid) {
-		return false, protocol.Errorf(protocol.PullOffsetMoved, "the position is of other messages than topic %s has; connect anew", topic)
+		return false, protocol.Errorf(protocol.PullOffsetMoved, "the position belongs to messages that topic %s no longer has; connect again", topic)
 	}
 	return true, t.path.Commit(topic, group, given)
 }
