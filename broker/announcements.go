@@ -14,7 +14,7 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// announcements lets the clones of an edge find each other. It serves request 7308 (docs/reference/protocol.md,
+// announcements lets the clones of an edge find each other. It serves request 7308 (docs/contributing/fleet-protocol.md,
 // "Edge reports") from memory. The zero value is ready, and safe for concurrent use.
 type announcements struct {
 	edges *fleet.Table // gets the lineages of enrolled edges; may be nil

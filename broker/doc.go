@@ -19,7 +19,7 @@
 //
 // Where to start for other requests: members.go (heartbeats), returns.go (retries and dead letters), reply.go (a reply
 // is stored only after it has reached the requester), info.go (runtime info and configuration) and refusals.go (codes
-// that are not served, with the reasons that docs/reference/request-codes.md lists).
+// that are not served, with the reasons that docs/contributing/request-codes.md lists).
 //
 // A queue calls its watches under its own lock. They take only locks under which no queue is locked, such as that of
 // a connection's long polls.

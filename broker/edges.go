@@ -42,7 +42,7 @@ func limiterOf(table *fleet.Table, c *remoting.Conn) *fleet.Limiter {
 	return nil
 }
 
-// edgeHandlers serve requests 7304 to 7306 (docs/reference/protocol.md, "Edge reports").
+// edgeHandlers serve requests 7304 to 7306 (docs/contributing/fleet-protocol.md, "Edge reports").
 type edgeHandlers struct {
 	table  *fleet.Table
 	spool  *spool.Spool // nil where only the codes of the routes are needed

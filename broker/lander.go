@@ -25,7 +25,7 @@ import (
 )
 
 // lander stores what sidecars forward, each message once and by the usual rules of
-// admission: it answers requests 7301 to 7303 (docs/reference/protocol.md, "Idempotent produce").
+// admission: it answers requests 7301 to 7303 (docs/contributing/extensions.md, "Idempotent produce").
 type lander struct {
 	commands *commands.Service
 	*producePath

@@ -19,7 +19,7 @@ import (
 // maxEdgeCalls bounds the calls of edges that read, and those that change, which run at once.
 const maxEdgeCalls = 64
 
-// managementHandlers serve requests 7316 to 7319 (docs/reference/protocol.md, "Managing edges").
+// managementHandlers serve requests 7316 to 7319 (docs/contributing/fleet-protocol.md, "Managing edges").
 type managementHandlers struct {
 	table  *fleet.Table
 	access *access.Control

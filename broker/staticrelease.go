@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
+// messagesStranded is reported when delayed or transactional messages of a static topic could not reach their queue's new broker. The log has their ids.
 var messagesStranded = health.Kind{Code: "messages-stranded", Severity: health.Degraded,
 	Fix: "Read them from the topic's old queue on this broker and send them again. Then run 'sluice status dismiss'."}
 

@@ -17,11 +17,11 @@ type Config struct {
 	Access Access `koanf:"access" reload:"live"`
 	// Metrics, probes, status and the console of all roles, over HTTP. See docs/operate.md#monitor.
 	Admin Admin `koanf:"admin"`
-	// One port through which sidecars reach the whole cluster. See docs/reference/fleet.md#connect-through-one-port.
+	// One port through which sidecars reach the whole cluster. See docs/reference/security.md#edges-with-passwords.
 	Gateway Gateway `koanf:"gateway"`
 	// The port for RocketMQ 5's gRPC clients. See docs/grpc.md.
 	GRPC GRPC `koanf:"grpc"`
-	// The HTTP API of a core, for applications. See docs/reference/inputs.md#http-at-the-core.
+	// The HTTP API of a core, for applications. See docs/inputs/http.md#set-up.
 	HTTP HTTP `koanf:"http"`
 	// The name server role.
 	Namesrv Namesrv `koanf:"namesrv"`
@@ -312,7 +312,7 @@ type Sidecar struct {
 	// Fetch the commands for this edge and for `all` from the core that it has joined, into the local topic `commands`. A downlink
 	// that is named `commands`, or reads that topic, takes the place of this one.
 	Commands bool `koanf:"commands" reload:"live" overlay:"true"`
-	// Subscriptions that copy upstream messages into local topics, under names that you choose. See docs/reference/forwarding.md#downlinks.
+	// Subscriptions that copy upstream messages into local topics, under names that you choose. See docs/reference/downlinks.md.
 	Downlinks map[string]Downlink `koanf:"downlinks" reload:"live" overlay:"true"`
 
 	// Acknowledgement level, backlog limits and priority for sets of topics. See docs/forward.md#limit-the-backlog.
@@ -325,15 +325,15 @@ type Sidecar struct {
 
 // Doors are where local producers come in. A door without an address is shut.
 type Doors struct {
-	// A name server and broker for local RocketMQ clients, on one port. See docs/reference/inputs.md#rocketmq.
+	// A name server and broker for local RocketMQ clients, on one port. See docs/inputs/rocketmq.md.
 	RocketMQ RocketMQDoor `koanf:"rocketmq"`
-	// Messages, health and metrics over HTTP. See docs/reference/inputs.md#http.
+	// Messages, health and metrics over HTTP. See docs/inputs/http.md.
 	HTTP HTTPDoor `koanf:"http"`
-	// An MQTT 3.1.1 and 5 server. See docs/reference/inputs.md#mqtt.
+	// An MQTT 3.1.1 and 5 server. See docs/inputs/mqtt.md.
 	MQTT MQTTDoor `koanf:"mqtt"`
-	// A syslog receiver. See docs/reference/inputs.md#syslog.
+	// A syslog receiver. See docs/inputs/syslog.md.
 	Syslog SyslogDoor `koanf:"syslog"`
-	// Follows log files. See docs/reference/inputs.md#files.
+	// Follows log files. See docs/inputs/files.md.
 	Tail TailDoor `koanf:"tail"`
 }
 

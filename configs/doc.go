@@ -27,7 +27,7 @@
 // Three keys have a second name, which works in every source: `doors` for `inputs`, `lanes` for `routes`, and in the MQTT
 // input `routes` for `topic_map`. JSON output, metrics and the Go API use the second names.
 //
-// RocketMQ's tools can change some settings of a running server; see docs/reference/protocol.md#operators. Such a change
+// RocketMQ's tools can change some settings of a running server; see docs/reference/compatibility.md#settings-that-apaches-tools-can-change. Such a change
 // survives restarts, until the setting changes in the file.
 //
 // # Upstreams

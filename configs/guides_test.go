@@ -14,7 +14,7 @@ func TestYAMLOfTheGuidesIsValid(t *testing.T) {
 	fixture.Slow(t)
 	guides, err := filepath.Glob("../docs/*.md")
 	must(t, err)
-	reference, err := filepath.Glob("../docs/reference/*.md")
+	reference, err := filepath.Glob("../docs/*/*.md")
 	must(t, err)
 	guides = append(guides, reference...)
 	yamlBlock, blocks := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$"), 0

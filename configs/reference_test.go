@@ -24,7 +24,7 @@ const keysIntroduction = "## Keys\n\n" +
 	"`<name>` is a name that you choose, and `[]` marks the entries of a list. The Reload column says how a new value takes effect:\n" + `
 | Rule | Meaning |
 |---|---|
-| live | A [reload](../operate.md) applies it. |
+| live | A [reload](../operate.md#reload) applies it. |
 | reconnect | A reload applies it and opens a new connection to the upstream. |
 | restart | It needs a restart. A reload that changes it is rejected. |
 | explicit | A reload cannot reset the key by omitting it. Write out the default instead. |
@@ -107,7 +107,8 @@ func (d declaration) defaultCell() string {
 	return cell
 }
 
-func (d declaration) row(description string) string {
+// notes returns the sentences that follow the key's description.
+func (d declaration) notes() (description string) {
 	if d.only != nil {
 		description += " Only for " + code("kind: "+strings.Join(d.only, "`, `")) + "."
 	}
@@ -129,13 +130,17 @@ func (d declaration) row(description string) string {
 		}
 		description += "."
 	}
-	rule := string(d.reload)
-	if d.kind == section {
-		rule = ""
-	} else if d.explicit != "" {
-		rule += ", explicit"
+	return description
+}
+
+func (d declaration) reloadCell() string {
+	switch {
+	case d.kind == section:
+		return ""
+	case d.explicit != "":
+		return string(d.reload) + ", explicit"
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s |\n", code(d.path), d.defaultCell(), rule, strings.ReplaceAll(description, "|", `\|`))
+	return string(d.reload)
 }
 
 // heading names the table that lists the key: its role, its part of the sidecar, or its input.
@@ -149,29 +154,6 @@ func (d declaration) heading() string {
 		}
 	}
 	return "Top level"
-}
-
-func keyReference(t *testing.T) string {
-	comments, rows := fieldComments(t), map[string]string{}
-	var headings []string
-	for _, d := range allDeclarations() {
-		if asInSidecar(parent(d.path)) != parent(d.path) { // the section's row refers to the sidecar's
-			continue
-		}
-		description := comments[d.owner+"."+d.field]
-		if description == "" {
-			t.Errorf("%s has no description; write a comment above %s.%s", d.path, d.owner, d.field)
-		}
-		if rows[d.heading()] == "" {
-			headings = append(headings, d.heading())
-		}
-		rows[d.heading()] += d.row(description)
-	}
-	var out strings.Builder
-	for _, heading := range headings {
-		out.WriteString("\n### " + heading + "\n\n| Key | Default | Reload | Description |\n|---|---|---|---|\n" + rows[heading])
-	}
-	return out.String()
 }
 
 func TestKeyReferenceIsCurrent(t *testing.T) {

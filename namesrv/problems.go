@@ -12,10 +12,13 @@ import (
 const registrationGap = 90 * time.Second
 
 var (
+	// brokerAway is reported by a name server at which no member of a broker group is registered. That group's ordering keys wait.
 	brokerAway = health.Kind{Code: "broker-away", Severity: health.Notice,
 		Fix: "Start the broker, or retire it with 'sluice cluster forget'."}
+	// nameShared is reported when two running brokers have one name, as after cloning a host. Consumers see only one at a time.
 	nameShared = health.Kind{Code: "broker-name-shared", Severity: health.Degraded,
 		Fix: "Give one of them another broker.name. Keep both data directories: each may have messages that the other lacks."}
+	// routesUnsaved is reported when the name server cannot write `routes.json`, so that a restart may forget a broker that is away.
 	routesUnsaved = health.Kind{Code: "routes-unsaved", Severity: health.Degraded,
 		Fix: "Free space on the name server's disk, or repair it."}
 )

@@ -7,7 +7,7 @@ import (
 )
 
 // A Reason names the cause of an Error where the code has several. Unlike a remark, it is for programs and never
-// changes. See docs/reference/protocol.md, "Reasons".
+// changes. See docs/contributing/extensions.md, "Reasons".
 type Reason string
 
 // FieldReason is the ext field of a response that has its Reason.

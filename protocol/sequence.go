@@ -1,6 +1,6 @@
 package protocol
 
-// The ext fields by which a producer's retries are stored once; see docs/reference/protocol.md, "Numbered sends".
+// The ext fields by which a producer's retries are stored once; see docs/contributing/extensions.md, "Numbered sends".
 const (
 	// FieldSequence is SendMessageRequest.Sequence.
 	FieldSequence = "SLUICE_SEQUENCE"

@@ -271,7 +271,7 @@ func TestLevelsOfTheSidecarApplyToStoredLevels(t *testing.T) {
 	})
 }
 
-// docs/reference/inputs.md#delays states this overcount.
+// docs/reference/messages.md#delays states this overcount.
 func TestGapCountsALocalCopy(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {

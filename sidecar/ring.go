@@ -20,6 +20,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
+// forwardingRing is reported when sidecars forward to each other in a loop, so that messages return to this one.
 var forwardingRing = health.Kind{Code: "forwarding-ring", Severity: health.Degraded,
 	Fix: "Correct an upstream or a route of the ring; the messages wait. If they still do, run 'sluice status dismiss' here."}
 

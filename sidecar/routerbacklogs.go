@@ -20,8 +20,10 @@ import (
 )
 
 var (
+	// backlogAtRisk is reported when the backlog of a broker's route keeps more than a third of the space for its store.
 	backlogAtRisk = health.Kind{Code: "backlog-at-risk", Severity: health.Degraded,
 		Fix: "Get the upstream to accept the backlog, or give the broker more space. A full broker deletes its oldest messages, sent or not."}
+	// edgesWaiting is reported when the backlog of a broker's route is so large that the broker accepts no more of its topics from sidecars.
 	edgesWaiting = health.Kind{Code: "edges-waiting", Severity: health.Degraded,
 		Fix: "Repair the route, remove it, or give the broker more space. The edges continue by themselves. Until then their spools fill, " +
 			"and other traffic can still make the broker delete the backlog."}

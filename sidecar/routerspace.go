@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
+// backlogDeleted is reported when a full broker has deleted messages before its routes had sent them.
 var backlogDeleted = health.Kind{Code: "backlog-deleted", Severity: health.Degraded, Leftover: true,
 	Fix: "'sluice gaps' lists them. Once the route works, send them again with 'sluice upstream replay' at their edges, " +
 		"which also repeats later messages. Then run 'sluice status dismiss routes'."}

@@ -3,7 +3,7 @@
 //
 // Once WaitDurable has returned nil under FlushSync, the messages before its offset survive a power
 // cut, in order and with their queue offsets. No reader sees a message before that, and every reader does afterwards. See
-// docs/guarantees.md and docs/reference/formats.md.
+// docs/guarantees.md and docs/contributing/formats.md.
 //
 // This package is a facade. It opens, runs and stops these parts, each of which owns its state and
 // locks and knows only the ones listed before it:

@@ -45,28 +45,9 @@ var seriesBeside = map[string]string{
 }
 
 var (
-	kindWithSeverity = regexp.MustCompile(`\bKind\{\s*Code:\s*"([^"]*)",\s*Severity:\s*(?:health\.)?(\w+)`)
-	fleetCode        = regexp.MustCompile(`(?m)^\t(code\w+) += "([^"]*)"`)
-	fleetReason      = regexp.MustCompile(`(?m)^\t\{(code\w+), (\w+),`)
+	fleetCode   = regexp.MustCompile(`(?m)^\t(code\w+) += "([^"]*)"`)
+	fleetReason = regexp.MustCompile(`(?m)^\t\{(code\w+), (\w+),`)
 )
-
-// declaredKinds returns the kinds of problems of all roles.
-func declaredKinds(t *testing.T) (kinds []health.Kind) {
-	isSource := func(base string) bool { return strings.HasSuffix(base, ".go") && !strings.HasSuffix(base, "_test.go") }
-	literals := 0
-	for _, source := range readFiles(t, os.DirFS(".."), isSource) {
-		literals += len(kindLiteral.FindAllString(source, -1))
-		for _, match := range kindWithSeverity.FindAllStringSubmatch(source, -1) {
-			k := health.Kind{Code: match[1]}
-			_ = k.Severity.UnmarshalText([]byte(strings.ToLower(match[2]))) // it cannot fail
-			kinds = append(kinds, k)
-		}
-	}
-	if len(kinds) != literals || len(kinds) < 50 {
-		t.Fatalf("found the severity of %d of %d kinds", len(kinds), literals)
-	}
-	return kinds
-}
 
 func scrapeOf(t *testing.T, collect func(metrics.Series)) string {
 	var text strings.Builder
@@ -79,7 +60,7 @@ func scrapeOf(t *testing.T, collect func(metrics.Series)) string {
 func TestEachProblemOfAProcessRaisesOneAlert(t *testing.T) {
 	scrapes := map[string]string{}
 	for _, k := range declaredKinds(t) {
-		scrapes[k.Code] = scrapeOf(t, health.List{{Kind: k}}.Collect)
+		scrapes[k.Code] = scrapeOf(t, health.List{{Kind: k.Kind}}.Collect)
 		if k.Severity == health.Stuck { // the same alert would fire for a process that cannot serve in any other way
 			scrapes[k.Code] = strings.Replace(scrapes[k.Code], "sluice_ready 0", "", 1)
 		}
@@ -96,7 +77,7 @@ func TestEachProblemThatAnEdgeReportsRaisesOneAlertAtItsCore(t *testing.T) {
 		}
 		table := fleet.Open(fleet.Options{FS: segment.OS(), Path: filepath.Join(t.TempDir(), "edges.json"), Logger: slog.New(slog.DiscardHandler)})
 		report := fleet.Report{Edge: k.Code}
-		report.SetProblems(health.List{{Kind: k}})
+		report.SetProblems(health.List{{Kind: k.Kind}})
 		if err := table.Report(report, fleet.Peer{}); err != nil {
 			t.Fatal(err)
 		}

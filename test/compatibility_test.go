@@ -18,7 +18,7 @@ import (
 
 //go:generate go test -run ^TestEveryRequestCodeIsServedOrExplained$ . -update
 
-var update = flag.Bool("update", false, "rewrite docs/reference/request-codes.md")
+var update = flag.Bool("update", false, "rewrite the generated pages")
 
 // unsupported says why a request code is answered with code 3, where the answer does not
 // say it (the Refusals functions). A code that a role serves must not be here, and one that none
@@ -37,7 +37,7 @@ var unsupported = map[string][]protocol.RequestCode{
 	"acting masters are not supported": {905},
 }
 
-// TestEveryRequestCodeIsServedOrExplained holds docs/reference/request-codes.md against
+// TestEveryRequestCodeIsServedOrExplained holds docs/contributing/request-codes.md against
 // the roles' own tables.
 func TestEveryRequestCodeIsServedOrExplained(t *testing.T) {
 	served := map[string][]protocol.RequestCode{
@@ -70,7 +70,7 @@ func TestEveryRequestCodeIsServedOrExplained(t *testing.T) {
 		fmt.Fprintf(&page, " %s |\n", reason)
 	}
 	fixture.Page{
-		Path: "../docs/reference/request-codes.md", Title: "Request codes", Source: "the roles' handler tables and `test/compatibility_test.go`",
+		Path: "../docs/contributing/request-codes.md", Title: "Request codes", Source: "the roles' handler tables and `test/compatibility_test.go`",
 		Body: page.String(),
 	}.Check(t, *update)
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const designPage = "docs/reference/design.md"
+const designPage = "docs/contributing/packages.md"
 
 // packageSources returns the text of the module's Go files by path, without tests and without test/ and examples/.
 func packageSources(t *testing.T) map[string]string {
@@ -30,7 +30,7 @@ func packageSources(t *testing.T) map[string]string {
 // placedPackages returns the packages in the tables of a page's section "Packages". A row has a subject, a directory
 // and packages. Each name in backticks in the third cell is a package below the directory, or the directory's own.
 func placedPackages(page string) []string {
-	_, section, _ := strings.Cut(page, "\n## Packages\n")
+	_, section, _ := strings.Cut(page, "# Packages\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var placed []string
 	for line := range strings.Lines(section) {

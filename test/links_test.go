@@ -136,14 +136,14 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	}
 }
 
-// contributorPages are linked from CONTRIBUTING.md instead of the users' index.
-var contributorPages = []string{"docs/reference/design.md", "docs/reference/formats.md"}
+// contributorPages is the folder below docs whose pages are linked from CONTRIBUTING.md instead of the users' index.
+const contributorPages = "contributing/"
 
 func TestIndexListsEveryPage(t *testing.T) {
 	pages := markdownPages(t, os.DirFS(".."))
 	for name := range markdownPages(t, os.DirFS("../docs")) {
 		index, target := "docs/README.md", name
-		if slices.Contains(contributorPages, "docs/"+name) {
+		if strings.HasPrefix(name, contributorPages) {
 			index, target = "CONTRIBUTING.md", "docs/"+name
 		}
 		if name != "README.md" && !slices.Contains(linkTargets(pages[index]), target) {

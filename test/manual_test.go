@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
-var generatedPages = []string{"reference/commands.md", "reference/configuration.md", "reference/metrics.md", "reference/request-codes.md"}
+var generatedPages = []string{"reference/commands.md", "reference/configuration.md", "reference/metrics.md", "reference/problems.md", "contributing/request-codes.md"}
 
 func TestGeneratedPagesAreMarked(t *testing.T) {
 	for name, page := range markdownPages(t, os.DirFS("../docs")) {
@@ -23,6 +23,31 @@ func TestGeneratedPagesAreMarked(t *testing.T) {
 		if marked := strings.Contains(page, fixture.GeneratedMark); marked != generated {
 			t.Errorf("docs/%s: marked as generated: %t, want %t", name, marked, generated)
 		}
+	}
+}
+
+// The manual stays short by leaving out what no user decides or does. Words are counted as by wc.
+const (
+	maxPageWords   = 3_000
+	maxManualWords = 55_000
+)
+
+func TestWrittenPagesAreShort(t *testing.T) {
+	total := 0
+	for name, page := range markdownPages(t, os.DirFS("../docs")) {
+		if slices.Contains(generatedPages, name) {
+			continue
+		}
+		words := len(strings.Fields(page))
+		if words > maxPageWords {
+			t.Errorf("docs/%s has %d words, want at most %d", name, words, maxPageWords)
+		}
+		if !strings.HasPrefix(name, contributorPages) {
+			total += words
+		}
+	}
+	if total > maxManualWords {
+		t.Errorf("the users' manual has %d written words, want at most %d", total, maxManualWords)
 	}
 }
 

@@ -124,7 +124,7 @@ const (
 var ErrNoStream = jetstream.ErrNoStream
 
 // NATS sends to NATS JetStream. Each message has an id by which the stream drops duplicates within
-// its duplicate window. docs/guarantees.md describes the ids, the order modes and the loss detection.
+// its duplicate window. docs/upstreams/jetstream.md describes the order modes and the loss detection.
 //
 // Without a connection, Send fails at once. With atomic batches or strict order, and after a failure, Start waits
 // for acknowledgements.

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
+// subscriptionsDiffer is reported when a consumer group's members subscribe to different topics or tags, which is normal during a rolling change.
 var subscriptionsDiffer = health.Kind{Code: "subscriptions-differ", Severity: health.Degraded,
 	Fix: "Give all members the same subscriptions, or use separate groups. 'sluice group reset' delivers skipped messages."}
 

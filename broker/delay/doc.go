@@ -12,7 +12,7 @@
 // go is stored anew at the log's end (roll.go).
 //
 // A sidecar forwards some delayed messages at once and keeps a copy for its local consumers
-// (edge.go). docs/reference/inputs.md#delays describes that.
+// (edge.go). docs/reference/messages.md#delays describes that.
 //
 // Nothing is delivered early: due times are wall-clock times, and the wall clock is asked
 // before each delivery, whatever woke it. A duration keeps its length when that clock is set (steps.go).

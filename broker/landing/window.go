@@ -15,6 +15,7 @@ const (
 	shortWindow = time.Minute
 )
 
+// windowShort is reported when so many message ids or idempotency keys arrive that each is remembered for less than a minute.
 var windowShort = health.Kind{Code: "deduplication-window-short", Severity: health.Notice,
 	Fix: "Send with the Go SDK, or name whole batches with Idempotency-Key, or spread the load over more nodes."}
 

@@ -1,6 +1,6 @@
 # A core that edges reach through one port. The name server and the broker stay on loopback.
 # An edge needs only: upstreams: {core: {kind: rocketmq, url: wss://core.example.com}}
-# and its user. See docs/reference/fleet.md#connect-through-one-port.
+# and its user. See docs/reference/security.md#edges-with-passwords.
 roles: [namesrv, broker]
 data: /var/lib/sluice
 

@@ -225,7 +225,9 @@ func (e *Edge) configProblems() (found []Problem) {
 		found = append(found, reasonFor(codeConfigUnknown))
 	}
 	if e.ConfigBehind != "" && !e.Revoked {
-		found = append(found, reasonFor(codeConfigBehind).with(" %s", e.ConfigBehind))
+		behind := reasonFor(codeConfigBehind)
+		behind.Reason = "Should have " + e.ConfigBehind
+		found = append(found, behind)
 	}
 	return found
 }

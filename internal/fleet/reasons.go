@@ -18,7 +18,7 @@ const (
 // levels has the most urgent one first.
 var levels = []Level{Failing, Warning, Notice}
 
-// The codes of the problems that the broker finds. All others are an edge's own, from docs/troubleshooting.md.
+// The codes of the problems that the broker finds. All others are an edge's own, from docs/reference/problems.md.
 const (
 	codeNewLoss       = "new-loss"
 	codeMissed        = "commands-deleted"
@@ -61,7 +61,7 @@ var reasons = []Problem{
 	{"upstream-loss", Failing, "An upstream may have lost its messages", "'sluice status --edge ID' says whether they can be replayed."},
 	{"downlink-gap", Failing, "May have missed commands", "'sluice status --edge ID' says why. Send again what it still needs, then run 'sluice status dismiss --edge ID'."},
 	{"messages-missed", Failing, "Deleted messages that a local consumer had not read", "'sluice status --edge ID' names the consumer group or the topic. Send again what is still needed, then run 'sluice status dismiss --edge ID'."},
-	{codeDenied, Failing, "Has no right to", "Grant it with 'sluice edge update'."},
+	{codeDenied, Failing, "Has asked for a topic that it may not use", "Grant it with 'sluice edge update'."},
 	{"store-replaced", Failing, "Began with an empty store on a known host", "Check that its data disk is mounted. If the old store is gone, run 'sluice status dismiss --edge ID'."},
 	{"store-hidden", Failing, "Has run without its data disk, and may have left messages in another store", "Let the store beneath the mount point drain, then run 'sluice status dismiss --edge ID'."},
 	{"store-broken", Failing, "Is stuck: its store is broken or gone", checkDisk},
@@ -123,10 +123,13 @@ var reasons = []Problem{
 	{"group-dead-letters", Notice, "A local consumer group has dead letters", askEdge},
 	{codeLimited, Notice, "Is limited to its rate", "If its messages must not wait, raise the rate with 'sluice edge update --rate'."},
 	{codeBudgetLow, Notice, "Less than a tenth of its daily budget is left", "Raise daily_budget with 'sluice edge apply FILE --edges ID' if its messages must not wait."},
-	{codeConfigBehind, Notice, "Should have", "'sluice edge rollouts' has the progress, and the cause of a stop."},
+	{codeConfigBehind, Notice, "Does not have the overlay that was last chosen for it", "'sluice edge rollouts' has the progress, and the cause of a stop."},
 	{codeAwaited, Notice, "Has joined or was admitted, but has not reported here", "Start its sidecar, unless it reports to another broker."},
 	{"starting", Notice, "Is starting", "Wait for its next report."},
 }
+
+// Reasons returns all problems that the list of edges has words for, the most urgent first.
+func Reasons() []Problem { return slices.Clone(reasons) }
 
 // remedy words a fix for one edge: as commands for the core, as far as the edge allows them.
 func (e *Edge) remedy(fix string) string {

@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 )
 
-// A Report is the body of request 7304; docs/reference/protocol.md has its layout.
+// A Report is the body of request 7304; docs/contributing/fleet-protocol.md has its layout.
 type Report struct {
 	Edge string
 	Figures

@@ -140,8 +140,8 @@ func (e *Edge) observed() (found []Problem) {
 		found = append(found, loss)
 	}
 	if e.Denial != nil {
-		denied := reasonFor(codeDenied).with(" %s", e.Denial.What)
-		denied.Fix = e.Denial.Fix
+		denied := reasonFor(codeDenied)
+		denied.Reason, denied.Fix = "Has no right to "+e.Denial.What, e.Denial.Fix
 		found = append(found, denied)
 	}
 	if e.Limited && e.Rights != nil {

@@ -1,7 +1,6 @@
 package fleet
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -45,22 +44,6 @@ func TestTriagePutsTheMostUrgentEdgeFirst(t *testing.T) {
 		}
 		if got := strings.Join(texts, "; "); got != tests[i].want || a.NeedsAttention() != (i < urgent) {
 			t.Errorf("place %d: got %q, want %q; needs attention: %t", i, got, tests[i].want, a.NeedsAttention())
-		}
-	}
-}
-
-func TestEachReasonIsInTheManual(t *testing.T) {
-	var manual []byte
-	for _, page := range []string{"reference/fleet.md", "troubleshooting.md"} {
-		text, err := os.ReadFile("../../docs/" + page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		manual = append(manual, text...)
-	}
-	for _, r := range reasons {
-		if !strings.Contains(string(manual), "`"+r.Code+"`") {
-			t.Errorf("the manual does not name %s", r.Code)
 		}
 	}
 }

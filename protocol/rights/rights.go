@@ -91,7 +91,7 @@ func maybe(n Need) Need {
 const seen = Sub | Get
 
 // table has every request code. Where Apache's broker asks for nothing though something is
-// at stake, more is asked here; docs/reference/protocol.md has the differences.
+// at stake, more is asked here; docs/contributing/differences.md has the differences.
 var table = map[protocol.RequestCode]*Rights{
 	// Sending.
 	protocol.SendMessage:        from(Clients, topic("topic", Pub)),

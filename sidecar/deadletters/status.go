@@ -86,12 +86,16 @@ func (s *Store) tally(upstream string, count func(*UpstreamStatus)) {
 }
 
 var (
+	// deadLetters is reported when an upstream has rejected messages permanently.
 	deadLetters = health.Kind{Code: "dead-letters", Severity: health.Degraded, Leftover: true,
 		Fix: "'sluice dlq list' gives the reasons. Correct them and replay the messages, or drop them. A replay writes after newer data."}
+	// deadLettersFull is reported when the space for dead letters is full.
 	deadLettersFull = health.Kind{Code: "dead-letters-full", Severity: health.Degraded,
 		Fix: "Replay or drop some with 'sluice dlq', or raise the limits in dead_letters."}
+	// deadLettersDamaged is reported when some dead letters are unreadable. The ordering keys that they have blocked continue.
 	deadLettersDamaged = health.Kind{Code: "dead-letters-damaged", Severity: health.Degraded, Leftover: true,
 		Fix: "Inspect and remove dead-letters/*.damaged in the store's directory, then restart."}
+	// replayWaiting is reported when a replayed dead letter cannot be delivered yet.
 	replayWaiting = health.Kind{Code: "replay-waiting", Severity: health.Degraded, Leftover: true,
 		Fix: "Correct the upstream's error. The replay continues by itself."}
 )

@@ -1,6 +1,6 @@
 // Package downlink brings messages from subscriptions on upstreams into local topics:
 // in order, and acknowledged upstream only when they are flushed here. A downlink's position is what the local store
-// holds, so a crash or a restore of either end neither repeats nor skips a message. See docs/reference/forwarding.md#downlinks.
+// holds, so a crash or a restore of either end neither repeats nor skips a message. See docs/reference/downlinks.md.
 package downlink
 
 import (

@@ -42,8 +42,10 @@ type Status struct {
 }
 
 var (
+	// downlinkOffline is reported when a downlink fails, and its upstream is not known to be offline.
 	downlinkOffline = health.Kind{Code: "downlink-offline", Severity: health.Degraded,
 		Fix: "Check the upstream, that the topic or stream exists, and that the user may subscribe to it."}
+	// downlinkBlocked is reported when a downlink's local topic rejects messages, usually because its stream is full.
 	downlinkBlocked = health.Kind{Code: "downlink-blocked", Severity: health.Degraded,
 		Fix: "Make room in the local topic's stream. Messages wait upstream."}
 )

@@ -31,6 +31,7 @@ func (d *Door) shown() *Figures {
 	return nil
 }
 
+// inputFailing is reported when a log file cannot be read, syslog lines cannot be stored, or MQTT sessions cannot be saved.
 var inputFailing = health.Kind{Code: "input-failing", Severity: health.Degraded,
 	Fix: "Correct the permission, limit or full disk that the error names. It is retried."}
 

@@ -21,6 +21,8 @@ const (
 	minPause     = 10 * time.Second // see streak.pause
 )
 
+// producerRejected is reported when an input keeps rejecting a producer. It ends when that succeeds, or 15 minutes after its last attempt.
+//
 // Any client can cause this problem, so it must neither fail a probe nor roll back a reload.
 var producerRejected = health.Kind{Code: "producer-rejected", Severity: health.Degraded,
 	Fix: "Correct what the error names, in the producer or in the input's settings. Most producers drop what is rejected."}

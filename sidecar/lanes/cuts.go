@@ -13,6 +13,7 @@ const (
 	maxCutPause             = time.Hour
 )
 
+// messageCutOff is reported when the link keeps breaking before a large message has passed. The message is tried ever more rarely.
 var messageCutOff = health.Kind{Code: "message-cut-off", Severity: health.Degraded,
 	Fix: "The message stays in the spool. Provide a faster or steadier link, and run 'sluice upstream drain' to try at once. Send such data in smaller parts. " +
 		"To let its queue go on without it, make it a dead letter."}

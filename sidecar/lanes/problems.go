@@ -14,28 +14,42 @@ import (
 )
 
 var (
+	// upstreamOffline is reported when the last attempt at an upstream, or at one of its topics, has failed. See
+	// docs/troubleshooting.md#an-upstream-is-offline.
 	upstreamOffline = health.Kind{Code: "upstream-offline", Severity: health.Degraded,
 		Fix: "Check the link and the server, or correct the address, credentials, permission or certificate that the error names. Messages wait in the spool."}
+	// upstreamStalled is reported when an upstream has acknowledged nothing for the time in `stall_after`.
 	upstreamStalled = health.Kind{Code: "upstream-stalled", Severity: health.Degraded,
 		Fix: "Check the link and the upstream's own status, or the disk if the error names the spool."}
+	// upstreamFull is reported when the upstream is a broker that is short of space, and accepts no more of a topic.
 	upstreamFull = health.Kind{Code: "upstream-full", Severity: health.Degraded,
 		Fix: "Run 'sluice status' at that broker, which names the route to repair. Messages wait in the spool, and other topics go on."}
+	// upstreamQuota is reported when an upstream limits the rate, so that the sidecar slows down.
 	upstreamQuota = health.Kind{Code: "upstream-quota", Severity: health.Notice,
 		Fix: "If the backlog keeps growing, raise the quota at the upstream or forward less."}
+	// backlogPaced is reported while a backlog goes to an MQTT server at a limited pace.
 	backlogPaced = health.Kind{Code: "backlog-paced", Severity: health.Notice,
 		Fix: "The pace keeps the server from dropping messages for slow subscribers. If yours take more, set the upstream's rate."}
+	// backlogGrowing is reported when the upstream works, but a topic's messages come in at least as fast as they leave. See
+	// docs/troubleshooting.md#a-backlog-cannot-catch-up.
 	backlogGrowing = health.Kind{Code: "backlog-growing", Severity: health.Degraded,
 		Fix: "Check the link's bandwidth and the server's load. On a narrow link, set the stream's compression or the upstream's content_encoding, or forward less."}
+	// noSubscriber is reported when an MQTT server has dropped messages because nobody subscribed to them.
 	noSubscriber = health.Kind{Code: "no-subscriber", Severity: health.Degraded,
 		Fix: "Start the subscriber or correct the topic, and then replay the messages. To accept the loss, run 'sluice status dismiss' with the upstream's name."}
+	// routeDiskFull is reported when a route must store something, and the disk is full.
 	routeDiskFull = health.Kind{Code: "route-disk-full", Severity: health.Degraded,
 		Fix: "Free disk space: forwarding must store something, such as a dead letter."}
+	// routeBlocked is reported when messages wait behind a dead letter with their ordering key, or the space for dead letters is full.
 	routeBlocked = health.Kind{Code: "route-blocked", Severity: health.Degraded,
 		Fix: "Replay or drop the dead letters that 'sluice dlq list' shows."}
+	// orphanedBacklog is reported when no route leads to a backlog's upstream any more.
 	orphanedBacklog = health.Kind{Code: "orphaned-backlog", Severity: health.Degraded, Leftover: true,
 		Fix: "Restore the route, or use 'sluice upstream transfer' or 'sluice upstream discard'."}
+	// upstreamLoss is reported when an upstream may have lost messages that it has acknowledged, and the sidecar cannot send them again by itself.
 	upstreamLoss = health.Kind{Code: "upstream-loss", Severity: health.Degraded,
 		Fix: "Send the messages again if you can. To accept the loss, run 'sluice status dismiss' with the upstream's name."}
+	// reportRejected is reported when the core rejects the edge's reports.
 	reportRejected = health.Kind{Code: "edge-report-rejected", Severity: health.Degraded,
 		Fix: "At the core, grant the user pub on Topic:SLUICE_GAPS, or free the id or make room with 'sluice edge forget'. It is retried within 32 minutes."}
 )

@@ -17,6 +17,7 @@ import (
 // maxWaiting bounds the messages that the status lists for one upstream.
 const maxWaiting = 5
 
+// messageWaiting is reported when an upstream does not accept the first message of a queue. See docs/troubleshooting.md#one-message-blocks-its-queue.
 var messageWaiting = health.Kind{Code: "message-waiting", Severity: health.Degraded,
 	Fix: "Correct the cause at the server. Messages wait in the spool."}
 

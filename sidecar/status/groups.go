@@ -5,6 +5,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
+// consumerFailed is reported when a sidecar's local consumer group has failed to consume messages.
 var consumerFailed = health.Kind{Code: "group-dead-letters", Severity: health.Notice,
 	Fix: "Repair the consumer, then run 'sluice group dlq redeliver GROUP' with -n and the address of the RocketMQ input."}
 

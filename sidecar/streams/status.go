@@ -89,8 +89,10 @@ func (t *Table) shownLimit(p *Policy) int64 {
 }
 
 var (
+	// streamFull is reported when a stream's backlog has reached one of its limits.
 	streamFull = health.Kind{Code: "stream-full", Severity: health.Degraded,
 		Fix: "Repair the upstream or run the group in retain_for; or reload with a higher limit or when_full: drop-oldest."}
+	// streamsFailing is reported when the sidecar cannot enforce its streams' limits, or write gap records.
 	streamsFailing = health.Kind{Code: "streams-failing", Severity: health.Degraded,
 		Fix: "Free or repair the disk. Limits are not enforced until then."}
 )

@@ -120,6 +120,7 @@ func timesRise(sorted []rankedRelative) bool {
 // guessShownFor is how long status lists a guess.
 const guessShownFor = 24 * time.Hour
 
+// orderGuessed is reported for a day when only modification times have shown the order of a log's rotations.
 var orderGuessed = health.Kind{Code: "file-order-guessed", Severity: health.Notice,
 	Fix: "None is needed unless the clock was set back while they were written; then their lines may be out of order."}
 

@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
+// streamsRefused is reported for two minutes after an HTTP port has refused a reader, because it has too many streams and waiting requests.
 var streamsRefused = health.Kind{Code: "streams-refused", Severity: health.Degraded,
 	Fix: "Close streams that this client has left open, or spread its readers over more users or hosts. Refused readers miss nothing that is still stored."}
 

@@ -9,7 +9,7 @@ import (
 )
 
 // A Checkpoint is what the checkpoint file says, which is drawn in
-// docs/reference/formats.md.
+// docs/contributing/formats-log.md.
 type Checkpoint struct {
 	// Found tells that the file is there, Ours that Sluice wrote it, and Whole
 	// that at least one of its two slots has the right CRC: the fields below

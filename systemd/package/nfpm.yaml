@@ -26,6 +26,9 @@ contents:
   - {src: README.md, dst: /usr/share/doc/sluice/}
   - {src: docs/*.md, dst: /usr/share/doc/sluice/docs/}
   - {src: docs/*.png, dst: /usr/share/doc/sluice/docs/}
+  - {src: docs/contributing/*.md, dst: /usr/share/doc/sluice/docs/contributing/}
+  - {src: docs/inputs/*.md, dst: /usr/share/doc/sluice/docs/inputs/}
+  - {src: docs/upstreams/*.md, dst: /usr/share/doc/sluice/docs/upstreams/}
   - {src: docs/reference/*.md, dst: /usr/share/doc/sluice/docs/reference/}
   - {src: configs/examples/*.yaml, dst: /usr/share/doc/sluice/configs/examples/}
   - {src: deploy/monitoring/alerts.yaml, dst: /usr/share/doc/sluice/deploy/monitoring/}
@@ -36,7 +39,6 @@ contents:
   - {src: examples/*.sh, dst: /usr/share/doc/sluice/examples/}
   - {src: CONTRIBUTING.md, dst: /usr/share/doc/sluice/}
   - {src: test/README.md, dst: /usr/share/doc/sluice/test/}
-  - {src: test/bench/README.md, dst: /usr/share/doc/sluice/test/bench/}
   - {src: test/interop/README.md, dst: /usr/share/doc/sluice/test/interop/}
   - {src: test/vectors/README.md, dst: /usr/share/doc/sluice/test/vectors/}
 scripts:

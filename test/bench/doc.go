@@ -6,5 +6,5 @@
 // (make bench-replication) measures a synchronous pair and the catch-up of a slave. BenchmarkFailover
 // (make bench-failover) measures the time until a group is writable again, and BenchmarkFalseElections
 // (make bench-elections) counts elections on a saturated machine. The script run measures draining, start time and memory.
-// README.md has the methods, and docs/reference/benchmarks.md the figures.
+// docs/contributing/benchmark-methods.md has the methods, and docs/reference/benchmarks.md the figures.
 package bench

@@ -20,8 +20,7 @@ const secret = "correct-horse"
 
 // pages are the pages of the manual that have the recipes.
 var pages = []string{
-	"docs/logs-and-metrics.md", "docs/site.md", "docs/bridge.md", "docs/forward.md", "docs/reference/forwarding.md", "docs/reference/destinations.md",
-	"docs/reference/postgresql.md",
+	"docs/logs-and-metrics.md", "docs/site.md", "docs/bridge.md", "docs/upstreams/http-recipes.md", "docs/upstreams/postgresql.md",
 }
 
 // A recipe is the text of the pages with one test's addresses and paths.

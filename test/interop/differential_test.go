@@ -30,7 +30,7 @@ type question struct {
 }
 
 // differ are the questions that are answered differently on purpose, and the
-// difference; docs/reference/protocol.md gives the reasons. It is an error, too,
+// difference; docs/contributing/differences.md gives the reasons. It is an error, too,
 // when one of them is answered alike.
 var differ = map[string]string{
 	// Nobody reads Apache's static topics and retry policies.

@@ -18,7 +18,7 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// propertyDifferences are the deliberate differences by path; docs/reference/protocol.md gives the reasons.
+// propertyDifferences are the deliberate differences by path; docs/contributing/differences.md gives the reasons.
 var propertyDifferences = map[string]string{
 	"retry":                 `WAIT is "true", Apache's is "false"`,
 	"retry of a timer":      `WAIT is "true", Apache's is "false"`,

@@ -25,7 +25,7 @@ const (
 	closed   = "closed"
 )
 
-// A limit is one of docs/reference/limits.md that a single request can reach.
+// A limit is one of docs/contributing/limits.md that a single request can reach.
 type limit struct {
 	name     string
 	value    int

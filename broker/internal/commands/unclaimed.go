@@ -18,6 +18,8 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
+// commandUnclaimed is reported when no edge will take the commands with some tag or in some topic. It ends when a downlink asks for them, or after a
+// day.
 var commandUnclaimed = health.Kind{Code: "command-unclaimed", Severity: health.Notice,
 	Fix: "Correct the tag or the topic, or give the edge a downlink. Send commands with 'sluice edge send', which checks the edge."}
 

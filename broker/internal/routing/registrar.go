@@ -38,8 +38,10 @@ const (
 )
 
 var (
+	// namesrvUnreachable is reported when the broker cannot register at a name server.
 	namesrvUnreachable = health.Kind{Code: "namesrv-unreachable", Severity: health.Degraded,
 		Fix: "Start the name server, or correct broker.namesrv."}
+	// namesrvRejects is reported when a name server rejects the broker's login.
 	namesrvRejects = health.Kind{Code: "namesrv-rejects", Severity: health.Degraded,
 		Fix: "Give access.admin the password that the name server has for that user. A restart does not help."}
 )

@@ -16,12 +16,16 @@ const (
 )
 
 var (
+	// certificateInvalid is reported when a certificate, its issuer or a needed CA has expired or is not yet valid.
 	certificateInvalid = health.Kind{Code: "certificate-invalid", Severity: health.Degraded,
 		Fix: "Set this host's clock if it is wrong, or else replace the certificate's files. No restart is needed."}
+	// certificateExpiring is reported when a certificate expires within two weeks, and is in the last sixth of its life.
 	certificateExpiring = health.Kind{Code: "certificate-expiring", Severity: health.Degraded,
 		Fix: "Renew the certificate and replace its files. No restart is needed."}
+	// certificateNotAdopted is reported when a new certificate is not valid at present, so that the previous one stays in use.
 	certificateNotAdopted = health.Kind{Code: "certificate-not-adopted", Severity: health.Degraded,
 		Fix: "Set this host's clock if it is wrong, or else put a valid certificate into the file. A restart would use the invalid one."}
+	// certificateUnreadable is reported when a certificate's new files cannot be loaded, so that the previous one stays in use.
 	certificateUnreadable = health.Kind{Code: "certificate-unreadable", Severity: health.Degraded,
 		Fix: "Put a matching certificate and key into the files, or the next start fails."}
 )

@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/clock"
 )
 
+// clockWrong is reported when the host's clock is not set, or is a minute or more away from another that it knows.
 var clockWrong = health.Kind{Code: "clock-wrong", Severity: health.Degraded,
 	Fix: "Set the clock that is wrong, best with a time service. No restart is needed."}
 

@@ -169,12 +169,10 @@ func (e exported) add(scrape string) {
 
 // addProblemCodes adds the documented codes, of which a node exports only those that it has now.
 func (e exported) addProblemCodes(t *testing.T) {
-	for _, page := range []string{"troubleshooting.md", "reference/fleet.md"} {
-		text, err := os.ReadFile("../../../docs/" + page)
-		must(t, err)
-		for _, code := range regexp.MustCompile("`([a-z-]+)`").FindAllStringSubmatch(string(text), -1) {
-			e.add(fmt.Sprintf("sluice_problems{code=%[1]q}\nsluice_fleet_problem_edges{code=%[1]q}\n", code[1]))
-		}
+	text, err := os.ReadFile("../../../docs/reference/problems.md")
+	must(t, err)
+	for _, code := range regexp.MustCompile("(?m)^\\| `([a-z-]+)`").FindAllStringSubmatch(string(text), -1) {
+		e.add(fmt.Sprintf("sluice_problems{code=%[1]q}\nsluice_fleet_problem_edges{code=%[1]q}\n", code[1]))
 	}
 }
 

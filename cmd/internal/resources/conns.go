@@ -19,7 +19,9 @@ const (
 	refusalShown = 2 * time.Minute
 )
 
-var connectionsRefused = health.Kind{Code: "connections-refused", Severity: health.Degraded}
+// connectionsRefused is reported for two minutes after the core has refused a connection, because its memory or its file descriptors allow no more.
+var connectionsRefused = health.Kind{Code: "connections-refused", Severity: health.Degraded,
+	Fix: "Raise the limit that the status names and restart, or add a host. Edges keep their messages."}
 
 // ReadHostMemory returns the bytes of the host's memory, or math.MaxInt64 if they are unknown. root is the root directory.
 func ReadHostMemory(root fs.FS) int64 {

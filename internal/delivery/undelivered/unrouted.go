@@ -7,6 +7,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
+// unroutedTopic is reported when nothing forwards or reads a topic. A broker reports it only if it has routes.
 var unroutedTopic = health.Kind{Code: "unrouted-topic", Severity: health.Degraded, Leftover: true,
 	Fix: "Check the topic's spelling. Add a route or a consumer before retention deletes its messages, or delete the topic."}
 

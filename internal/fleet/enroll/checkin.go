@@ -9,8 +9,10 @@ import (
 
 // The kinds of a Swap.
 var (
+	// storeReplaced is reported when the edge has begun with an empty data directory, but the core knows this host with another store.
 	storeReplaced = health.Kind{Code: "store-replaced", Severity: health.Degraded,
 		Fix: "If the data disk is not mounted, let this store drain, stop the sidecar, mount the disk and start again. If the old store is gone, run 'sluice status dismiss'."}
+	// storeHidden is reported when another store has run in the place of this one, and may hold messages.
 	storeHidden = health.Kind{Code: "store-hidden", Severity: health.Degraded,
 		Fix: "Unless that store has drained, run the sidecar without the mount until it has. Then run 'sluice status dismiss'."}
 )

@@ -21,9 +21,12 @@ const DirName = "identity"
 
 // The kinds of a member's problems.
 var (
+	// JoinNeeded is reported when the core refuses the edge's token or certificate.
 	JoinNeeded = health.Kind{Code: "join-needed", Severity: health.Degraded,
 		Fix: "Get a token at the core: 'sluice edge token --id ID', or without --id for a clone. Join again with 'sluice join TOKEN' or the upstream's token key, and restart. Messages wait in the spool."}
+	// joinPending is reported when an edge with a token has not reached its core yet.
 	joinPending = health.Kind{Code: "join-pending", Severity: health.Degraded, Fix: "Let this host reach the core's gateway before the token expires."}
+	// tokenUnused is reported when the edge cannot use its new token, and continues with its certificate.
 	tokenUnused = health.Kind{Code: "token-unused", Severity: health.Notice, Fix: "Remove the token from the configuration, or put a new one there and restart."}
 )
 

@@ -9,7 +9,7 @@
 // broker. So the Server passes on only the requests of clients, and first tells the target the edge's address.
 // With an authority it also issues the certificates of enrolled edges, and tells the target their identity.
 // A server in the same process is reached through a pipe (pipe.go), and idle tunnels give up their buffers (park.go).
-// docs/reference/protocol.md has the handshake.
+// docs/contributing/fleet-protocol.md has the handshake.
 package gateway
 
 // The names in a tunnel's handshake.

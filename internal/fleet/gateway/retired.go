@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
+// authorityRetired is reported when edges do not trust the gateway, because its authority was retired.
 var authorityRetired = health.Kind{Code: "authority-retired", Severity: health.Degraded,
 	Fix: "Put the newest authority.pem into gateway.authority. If that is lost, each of these edges must join again. Their messages wait in their spools."}
 

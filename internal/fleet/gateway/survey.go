@@ -24,6 +24,7 @@ const (
 	emptyTimeout = 5 * time.Minute
 )
 
+// enrollmentsAwaited is reported when a gateway has just started, and waits for other servers to say which edges are revoked.
 var enrollmentsAwaited = health.Kind{Code: "enrollments-awaited", Severity: health.Degraded,
 	Fix: "Start those servers. If they are gone permanently, wait; edges keep their messages."}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
+// edgeCloned is reported when another running sidecar has this edge's id. It ends 15 minutes after that was last heard.
 var edgeCloned = health.Kind{Code: "edge-cloned", Severity: health.Degraded,
 	Fix: "Give each host its own sidecar.edge_id and restart it. Keep its data directory: the backlog is still forwarded, and what both have inherited arrives twice. " +
 		"If both relay the same topics, stop one."}

@@ -10,7 +10,7 @@ import (
 // A State says how far a command has got. Its numbers are stored and sent, so new ones go at the end.
 type State int
 
-// The states of a command. docs/reference/management.md defines them.
+// The states of a command. docs/reference/downlinks.md defines them.
 const (
 	Unknown State = iota
 	Waiting

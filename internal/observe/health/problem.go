@@ -36,7 +36,8 @@ func (s *Severity) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// A Kind is a class of problems. Its code is stable across releases, and has a row in docs/troubleshooting.md.
+// A Kind is a class of problems. Its code is stable across releases. The first paragraph of its variable's comment begins
+// with "NAME is reported", and goes into docs/reference/problems.md.
 type Kind struct {
 	Code     string   `json:"code"` // lower-case words joined by hyphens
 	Severity Severity `json:"severity"`
@@ -47,20 +48,20 @@ type Kind struct {
 
 // The kinds that readers treat specially.
 var (
-	// Standby is the normal state of a slave. It is the status unless there is a problem other than a notice.
+	// Standby is reported by a healthy slave. It is the status unless there is a problem other than a notice.
 	Standby = Kind{Code: "standby", Severity: Refusing, Fix: "None is needed: this slave follows its master."}
-	// Starting is reported by a part whose first contact with a peer has neither succeeded nor failed.
+	// Starting is reported when the first contact with a name server or an upstream has neither succeeded nor failed.
 	Starting = Kind{Code: "starting", Severity: Degraded, Fix: "Wait a moment for the first response."}
-	// BudgetUsed is reported for an upstream whose link is stopped on purpose, so that no probe can reach it.
+	// BudgetUsed is reported when an upstream's daily budget is used up. Its link is stopped on purpose, so no probe can reach it.
 	BudgetUsed = Kind{Code: "budget-used", Severity: Degraded,
 		Fix: "Wait for the next day, raise daily_budget, or select another profile."}
 )
 
-// ConfigNotInForce is reported for each file whose content a node could not apply.
+// ConfigNotInForce is reported when a reload was rejected or rolled back, a secret's file has become unusable, or the file does not fit the overlay.
 var ConfigNotInForce = Kind{Code: "config-not-in-force", Severity: Degraded,
 	Fix: "Correct or restore the file, and run 'sluice reload'."}
 
-// MessagesMissed is reported for messages that were deleted before their consumer had them.
+// MessagesMissed is reported when messages were deleted before a consumer group, a downlink or a command's consumer had read them.
 var MessagesMissed = Kind{Code: "messages-missed", Severity: Degraded, Leftover: true,
 	Fix: "Send them again if they are needed, and raise the store's limits or delete the group if it is unused; then run 'sluice status dismiss'."}
 

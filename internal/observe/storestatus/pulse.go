@@ -17,15 +17,22 @@ const (
 
 // The problems of a store that accepts no messages.
 var (
+	// storeFull is reported when the disk or `store.max_bytes` leaves no space for a message.
 	storeFull = health.Kind{Code: "store-full", Severity: health.Refusing,
 		Fix: "Free disk space or let the backlog drain. If the disk has room, raise store.max_bytes. Never delete files of the store."}
+	// storeUnwritable is reported when the disk is read-only or returns errors.
 	storeUnwritable = health.Kind{Code: "store-unwritable", Severity: health.Refusing,
 		Fix: "Check the disk and its mount with dmesg. Sends resume when a test write succeeds."}
+	// storeClosed is reported when the role is stopping, and has closed its store.
 	storeClosed = health.Kind{Code: "store-closed", Severity: health.Refusing, Fix: "The role is stopping. Start it again to accept messages."}
+	// storeBroken is reported when a flush has failed, or the store's files were deleted, replaced or unmounted.
 	storeBroken = health.Kind{Code: "store-broken", Severity: health.Stuck, Fix: "Check the disk. Put back or mount the data directory if it is gone, or an empty store begins. Then restart."}
-	diskSlow    = health.Kind{Code: "disk-slow", Severity: health.Refusing, Fix: "Check the disk and what else uses it. Sends resume when it responds."}
-	diskHung    = health.Kind{Code: "disk-hung", Severity: health.Stuck, Fix: "Check the disk, then restart."}
-	partStuck   = health.Kind{Code: "part-stuck", Severity: health.Stuck, Fix: "Check the disk, then restart. SIGQUIT also logs the stacks for a bug report."}
+	// diskSlow is reported when a write or a flush has lasted 5 s.
+	diskSlow = health.Kind{Code: "disk-slow", Severity: health.Refusing, Fix: "Check the disk and what else uses it. Sends resume when it responds."}
+	// diskHung is reported when a write or a flush has lasted a minute.
+	diskHung = health.Kind{Code: "disk-hung", Severity: health.Stuck, Fix: "Check the disk, then restart."}
+	// partStuck is reported when the store or a route makes no progress.
+	partStuck = health.Kind{Code: "part-stuck", Severity: health.Stuck, Fix: "Check the disk, then restart. SIGQUIT also logs the stacks for a bug report."}
 )
 
 // A pulse reads the spool's figures, and notices when they stand still.

@@ -14,16 +14,24 @@ import (
 
 // The problems of a replica.
 var (
+	// slaveNotFollowing is reported when this slave is catching up, has no master, or has stopped. See
+	// docs/reference/replication.md#a-slave-that-has-stopped.
 	slaveNotFollowing = health.Kind{Code: "slave-not-following", Severity: health.Refusing,
 		Fix: "Wait while it catches up. Otherwise correct what 'sluice replica status' names."}
+	// masterWaiting is reported when the master rejects messages until it reaches enough slaves or controllers.
 	masterWaiting = health.Kind{Code: "master-waiting", Severity: health.Refusing,
 		Fix: "Start the missing slaves or controllers, or lower replication.min_in_sync and reload."}
+	// slaveDisconnected is reported when the master has lost contact with a slave.
 	slaveDisconnected = health.Kind{Code: "slave-disconnected", Severity: health.Degraded, Fix: "Start the slave, or read its own status."}
-	slaveBehind       = health.Kind{Code: "slave-behind", Severity: health.Degraded, Fix: "If the lag does not shrink, check the slave's disk and link."}
+	// slaveBehind is reported when a slave is catching up.
+	slaveBehind = health.Kind{Code: "slave-behind", Severity: health.Degraded, Fix: "If the lag does not shrink, check the slave's disk and link."}
+	// replicationAtRisk is reported when the replica group works, but may not survive a further failure.
 	replicationAtRisk = health.Kind{Code: "replication-at-risk", Severity: health.Degraded,
 		Fix: "Start the replica or controller, or correct the setting, that the text names."}
+	// settingsDiffer is reported when configuration keys, or the contents of secret files, differ between the replicas.
 	settingsDiffer = health.Kind{Code: "settings-differ", Severity: health.Degraded,
 		Fix: "Give the keys the same values on all replicas, and reload or restart."}
+	// clocksDiffer is reported when the replicas' clocks are a minute or more apart.
 	clocksDiffer = health.Kind{Code: "clocks-differ", Severity: health.Degraded, Fix: "Synchronize the clocks of the replicas."}
 )
 

@@ -52,5 +52,5 @@
 // # The file
 //
 // A frame is synced before the next is written. A snapshot goes to mqttSessions.tmp, which is synced and renamed: at a
-// start, after an I/O error, and when the file has doubled. docs/reference/formats.md#mqtt-sessions has the format.
+// start, after an I/O error, and when the file has doubled. docs/contributing/formats-sidecar.md#mqtt-sessions has the format.
 package mqttstate

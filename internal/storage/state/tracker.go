@@ -11,10 +11,12 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
-// Lost is the problem of a state file that a start could not recover. Each file's Spec refines its fix.
-var Lost = health.Kind{Code: "state-lost", Severity: health.Degraded, Fix: "Then run 'sluice status dismiss'."}
+// Lost is reported when a start has found a state file missing, damaged or outdated. See docs/reference/storage.md#recovery.
+//
+// Each file's Spec has its own fix.
+var Lost = health.Kind{Code: "state-lost", Severity: health.Degraded, Fix: "Repair what the file's loss has caused. Then run 'sluice status dismiss'."}
 
-// NotSaved is the problem of a state file whose last save failed. A full disk is reported by the spool instead.
+// NotSaved is reported when a state file cannot be written for another reason than a full disk. A restart may then repeat messages.
 var NotSaved = health.Kind{Code: "state-not-saved", Severity: health.Degraded,
 	Fix: "Repair the disk or the directory. This ends with the file's next save, or with 'sluice status dismiss'."}
 
@@ -150,7 +152,7 @@ func (t *Tracker) recover(cause error, loaded int64, repair func() error) error 
 		return repair()
 	}
 	p := Lost.Problemf(t.name, "cannot recover %s: %v; %s", t.name, cause, t.spec.Effect)
-	p.Fix = t.spec.Fix + ". " + Lost.Fix
+	p.Fix = t.spec.Fix + ". Then run 'sluice status dismiss'."
 	t.store.Report(p)
 	saved := t.store.Save()
 	if err := repair(); err != nil || !saved {

@@ -9,9 +9,11 @@ import (
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
+// downlinkGap is reported when the upstream has deleted or lost messages that a downlink may not have fetched, or an MQTT server has lost its session.
 var downlinkGap = health.Kind{Code: "downlink-gap", Severity: health.Degraded,
 	Fix: "Send again what this edge still needs, then run 'sluice status dismiss'."}
 
+// downlinkRepeats is reported when an MQTT downlink may have delivered messages twice. See docs/upstreams/mqtt.md#downlinks.
 var downlinkRepeats = health.Kind{Code: "downlink-repeats", Severity: health.Notice,
 	Fix: "Check what local consumers have done twice, then run 'sluice status dismiss'."}
 

@@ -17,6 +17,7 @@ const (
 	maxListed = 3
 )
 
+// wrongTimestamps is reported when messages have left with times from a wrong clock, which the sidecar cannot correct any more.
 var wrongTimestamps = health.Kind{Code: "timestamps-wrong", Severity: health.Degraded,
 	Fix: "Correct or delete these messages at their destination if their times matter. Then run 'sluice status dismiss timestamps'."}
 

@@ -66,10 +66,10 @@ func (d *Dir) LoadLosses() error {
 	return err
 }
 
-// MessagesLost is the problem of a Loss.
+// MessagesLost is reported when a range of the store was damaged.
 var MessagesLost = health.Kind{
 	Code: "messages-lost", Severity: health.Degraded,
-	Fix: "Check the disk and whatever else writes to the store; " + LossFile + " lists all ranges. Then run 'sluice status dismiss'.",
+	Fix: "Check the disk and whatever else writes to the store; losses.json lists all ranges. Then run 'sluice status dismiss'.",
 }
 
 func (l *Loss) problem() health.Problem {

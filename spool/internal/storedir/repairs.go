@@ -37,7 +37,7 @@ func (r Repair) loss() Loss { return Loss{From: r.From, To: r.To, Cause: r.Cause
 // maxRepairs bounds the list. Further damage counts as lost until the scrub finds it again.
 const maxRepairs = 4096
 
-// LogDamaged is the problem of a Repair that has not been abandoned.
+// LogDamaged is reported when this replica lacks records that a peer has yet to supply.
 var LogDamaged = health.Kind{
 	Code: "log-damaged", Severity: health.Degraded,
 	Fix: "Start the other replicas, which supply the records; promote one if the group has no master. Check this host's disk.",

@@ -110,7 +110,7 @@ func (o Options) withDefaults() (Options, error) {
 }
 
 // A Driver sends to NATS JetStream. Each message has an id by which the stream drops duplicates within
-// its duplicate window. docs/guarantees.md describes the ids, the order modes and the loss detection.
+// its duplicate window. docs/upstreams/jetstream.md describes the order modes and the loss detection.
 type Driver struct {
 	*forward.Core
 	o           Options

@@ -236,6 +236,7 @@ func (d *Driver) batchLimit() int {
 	return 0
 }
 
+// downgraded is reported when an MQTT server lacks version 5, QoS 2 or retained messages.
 var downgraded = health.Kind{Code: "mqtt-downgraded", Severity: health.Notice,
 	Fix: "Enable the feature at the server. To accept the limit, set mqtt_version or qos, or remove MQTT_RETAIN in the route."}
 

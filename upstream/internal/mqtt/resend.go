@@ -27,6 +27,7 @@ const (
 	maxCurrent = 1 << 19
 )
 
+// retainedRefused is reported when an MQTT server that had lost the session has refused retained values that were sent again.
 var retainedRefused = health.Kind{Code: "mqtt-retained-refused", Severity: health.Notice,
 	Fix: "Allow these topics at the server, and let the devices publish their values again."}
 

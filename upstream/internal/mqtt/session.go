@@ -28,6 +28,7 @@ const (
 // shortSession is the lifetime below which a session does not outlast an ordinary outage.
 const shortSession = 24 * time.Hour
 
+// commandsAtRisk is reported when an MQTT server grants only QoS 0, or keeps sessions for less than a day, so that an outage can lose commands.
 var commandsAtRisk = health.Kind{Code: "mqtt-commands-at-risk", Severity: health.Notice,
 	Fix: "Let the server grant QoS 1 or 2, and keep sessions for the longest outage."}
 

@@ -14,6 +14,7 @@ import (
 // never sends DISCONNECT, so the server publishes it however a connection ends.
 const statusOnline, statusOffline = "1", "0"
 
+// statusDenied is reported when an MQTT server does not accept the retained message of `status_topic`.
 var statusDenied = health.Kind{Code: "mqtt-status-denied", Severity: health.Degraded,
 	Fix: "Allow the upstream's user to publish retained messages to status_topic, or remove that key."}
 

@@ -15,6 +15,7 @@ const (
 	shortLifetime = 2 * time.Minute
 )
 
+// sessionShared is reported when an MQTT server keeps closing the connection, as it does when two clients have one id. They then split the commands.
 var sessionShared = health.Kind{Code: "mqtt-session-shared", Severity: health.Degraded,
 	Fix: "Look for a clone of this edge, or the former bridge, and give each its own edge_id or client_id. The server's log names their addresses."}
 

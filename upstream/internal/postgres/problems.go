@@ -9,8 +9,11 @@ import (
 )
 
 var (
+	// wrongEncoding is reported when a PostgreSQL database's encoding is not UTF8, so that messages with other characters than ASCII can become dead
+	// letters.
 	wrongEncoding = health.Kind{Code: "database-encoding", Severity: health.Notice,
 		Fix: "Move the tables to a database that is created with ENCODING 'UTF8' TEMPLATE template0, and then run 'sluice dlq replay --all'."}
+	// smallBatches is reported when a database refuses batches whose messages it then takes one by one, which is slow.
 	smallBatches = health.Kind{Code: "small-batches", Severity: health.Notice,
 		Fix: "Change the statement or trigger so that it takes any batch. An upsert needs DISTINCT ON, because one command cannot update a row twice."}
 )
