@@ -238,12 +238,14 @@ func storeError(err error) error {
 		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; it resumes when enough slaves are in sync", err)
 	case errors.Is(err, spool.ErrStalled):
 		return protocol.Errorf(protocol.SystemBusy, "[PC_SYNCHRONIZED]broker busy, start flow control for a while: %v; try again in a second", err)
+	case errors.Is(err, spool.ErrMaxBytes):
+		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; sends resume when older messages can be deleted", err)
 	case errors.Is(err, spool.ErrFull):
-		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; there will be room when messages have been read or are old enough", err)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; sends resume when the disk has free space", err)
 	case errors.Is(err, spool.ErrDisk):
-		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; it goes on when the disk does", err)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; sends resume when the disk works", err)
 	case errors.Is(err, spool.ErrBroken):
-		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; it takes messages again after a restart", err)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v; sends resume after a restart", err)
 	case errors.Is(err, spool.ErrClosed):
 		return protocol.Errorf(protocol.ServiceNotAvailable, "service not available now. %v", err)
 	case errors.Is(err, context.DeadlineExceeded):

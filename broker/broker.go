@@ -199,7 +199,7 @@ func (b *Broker) boundOffsets(log *slog.Logger) error {
 	var errs []error
 	b.offsets.ForEach(func(topic, group string, queue int32, offset int64) bool {
 		if end := b.queueEnd(topic, queue); offset > end {
-			log.Warn("group set back to the queue's end", "group", group, "topic", topic, "queue", queue, "from", offset, "to", end)
+			log.Warn("a group's offset is beyond the end of its queue; moving it back", "group", group, "topic", topic, "queue", queue, "from", offset, "to", end)
 			set := b.offsets.Reset
 			if strings.HasPrefix(group, message.SystemGroupPrefix) {
 				set = b.offsets.Commit // a part of the broker, which has yet to start
@@ -212,7 +212,7 @@ func (b *Broker) boundOffsets(log *slog.Logger) error {
 		return nil
 	}
 	if err := b.offsets.Save(); segment.NoSpace(err) {
-		log.Error("no room for offsets that were set back", "err", err)
+		log.Error("cannot save the offsets that were moved back: disk full", "err", err)
 	} else {
 		errs = append(errs, err)
 	}

@@ -129,7 +129,7 @@ func (r *replier) keep(ctx context.Context, from netip.AddrPort, h *protocol.Sen
 		ReconsumeTimes: h.ReconsumeTimes, Body: body, Properties: h.Properties,
 	}})
 	if err != nil {
-		r.log.Warn("a reply has arrived but is not stored", "topic", string(h.Topic), "err", err)
+		r.log.Warn("delivered a reply, but cannot store it", "topic", string(h.Topic), "err", err)
 		return
 	}
 	answer.MsgID = message.OffsetID(r.host(), stored[0].PhysicalOffset)

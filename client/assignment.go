@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 const (
@@ -137,7 +140,11 @@ func (m *member) logChange(sub *subscription, err error) {
 		m.logger.Info("queues assigned", "topic", sub.topic)
 	case failed && sub.problem != err.Error():
 		sub.problem = err.Error()
-		m.logger.Warn("cannot assign queues; retrying", "topic", sub.topic, "err", err)
+		if errcode.Is(err, protocol.TopicNotExist) {
+			m.logger.Info("the topic does not exist yet; waiting for it", "topic", sub.topic)
+		} else {
+			m.logger.Warn("cannot assign queues; retrying", "topic", sub.topic, "err", err)
+		}
 	}
 }
 

@@ -167,7 +167,7 @@ func (c *Client) heartbeatAll(ctx context.Context) {
 	}
 	body, err := protocol.Marshal(data)
 	if err != nil {
-		c.logger.Error("heartbeat not encoded", "err", err)
+		c.logger.Error("cannot encode a heartbeat", "err", err)
 		return
 	}
 	_ = inParallel(c.routes.addresses(len(data.ConsumerDataSet) > 0), func(addr string) error {

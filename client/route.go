@@ -417,7 +417,7 @@ func (c *Client) refreshRoutes(ctx context.Context) error {
 	return every(ctx, c.o.RouteInterval, func(ctx context.Context) {
 		for _, topic := range c.routes.topics() {
 			if _, err := c.refreshRoute(ctx, topic); err != nil && ctx.Err() == nil {
-				c.logger.Warn("route not refreshed", "topic", topic, "err", err)
+				c.logger.Warn("cannot refresh a route", "topic", topic, "err", err)
 			}
 		}
 	})

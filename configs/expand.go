@@ -8,6 +8,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/text/redact"
@@ -89,7 +90,14 @@ func paddingWarning(secret string) string {
 	if secret == strings.TrimSpace(secret) {
 		return ""
 	}
-	return "the secret starts or ends with white space, which counts as part of it; remove it unless it is intended"
+	return paddedSecret
+}
+
+const paddedSecret = "the secret starts or ends with white space, which counts as part of it; remove it unless it is intended"
+
+// PaddedSecrets returns those Notes that are about white space around a secret.
+func (c *Config) PaddedSecrets() []string {
+	return slices.DeleteFunc(slices.Clone(c.notes), func(note string) bool { return !strings.HasSuffix(note, paddedSecret) })
 }
 
 func isDirectory(path string) bool {

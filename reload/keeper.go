@@ -72,7 +72,7 @@ func (k *keeper) write(next kept) error {
 // keep does not fail: a reload may be what cures a full disk.
 func (r *Reloader) keep(good, rolledBack []byte) {
 	if err := r.keeper.save(good, rolledBack, r.running.config.ReplicationOverrides()); err != nil {
-		r.log.Warn("the last good configuration is not kept for the next start", "err", err)
+		r.log.Warn("cannot save the last good configuration for the next start", "err", err)
 	}
 }
 

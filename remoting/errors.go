@@ -9,7 +9,7 @@ import (
 var (
 	// ErrTooManyCalls refuses a call or one-way request because as many as allowed
 	// are under way. Nothing was sent.
-	ErrTooManyCalls = errors.New("too many calls under way")
+	ErrTooManyCalls = errors.New("too many calls in flight")
 	// ErrTooLarge refuses a frame that no peer would take. Nothing was sent.
 	ErrTooLarge = errors.New("frame exceeds the limit")
 	// ErrTimeout is the cause when no answer came in time.

@@ -76,11 +76,11 @@ func (c *Conn) enter(rt *route) *protocol.Error {
 	var busy *protocol.Error
 	switch {
 	case own > maxConnCalls:
-		busy = protocol.Busy("this connection has %d requests under way, as many as one may; take their answers first", maxConnCalls)
+		busy = protocol.Busy("this connection has reached its limit of %d requests in flight; read their responses first", maxConnCalls)
 	case running > rt.limit:
-		busy = protocol.Busy("%d requests of %v are under way, as many as may; try again in a second", rt.limit, rt.code)
+		busy = protocol.Busy("the limit of %d requests of %v in flight is reached; try again in a second", rt.limit, rt.code)
 	case calls > ep.maxCalls:
-		busy = protocol.Busy("%d requests are under way, as many as may; try again in a second", ep.maxCalls)
+		busy = protocol.Busy("the limit of %d requests in flight is reached; try again in a second", ep.maxCalls)
 	default:
 		return nil
 	}

@@ -222,7 +222,7 @@ func (s *Server) admit(nc net.Conn, loggedIn bool) *Conn {
 	}
 	if full || !s.live.enter() {
 		if full {
-			s.ep.warn.Warn("connection refused: as many as allowed are open",
+			s.ep.warn.Warn("refused a connection: the limit of connections is reached",
 				"remote", nc.RemoteAddr(), "max_conns", s.o.MaxConns, "descriptor_limit", fdlimit.Limit())
 		}
 		login.Leave()

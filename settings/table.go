@@ -85,19 +85,19 @@ func (t *Table) begin(name, configured string) (text string, ok bool) {
 		return "", false
 	}
 	if c.Configured != configured {
-		t.log.Info("the configuration has changed: it counts again", "setting", name, "changed to", c.Value, "configured", configured)
+		t.log.Info("the configuration has changed a setting, which replaces the operator's value", "setting", name, "changed to", c.Value, "configured", configured)
 		delete(t.state.Settings, name)
 		t.stale = true
 		return "", false
 	}
-	t.log.Info("setting as an operator changed it", "setting", name, "value", c.Value, "configured", configured)
+	t.log.Info("using a setting that an operator has changed", "setting", name, "value", c.Value, "configured", configured)
 	return c.Value, true
 }
 
 func (t *Table) forget(name string, why error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.log.Warn("changed setting is left out", "err", why)
+	t.log.Warn("cannot apply a saved setting; ignoring it", "err", why)
 	delete(t.state.Settings, name)
 	t.stale = true
 }
@@ -116,7 +116,7 @@ func (t *Table) Serve(list ...Setting) {
 	}
 	// A change that the configuration has overruled must not come back with the old value.
 	if err := t.saveLocked(t.state); err != nil {
-		t.log.Error("changed settings not saved", "err", err)
+		t.log.Error("cannot save the changed settings", "err", err)
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 
 // forwardingRing is reported when sidecars forward to each other in a loop, so that messages return to this one.
 var forwardingRing = health.Kind{Code: "forwarding-ring", Severity: health.Degraded,
-	Fix: "Correct an upstream or a route of the ring; the messages wait. If they still do, run 'sluice status dismiss' here."}
+	Fix: "Your sidecars forward to each other in a loop. Remove one route of the loop. If messages still wait, run 'sluice status dismiss' here."}
 
 // ringTimeout is how long a ring is reported after the last rejection. Senders retry within 15 s by default.
 const ringTimeout = time.Minute

@@ -10,6 +10,8 @@ import (
 var (
 	// ErrFull means that a limit is reached or the disk is full. It ends when space is freed.
 	ErrFull = commitlog.ErrFull
+	// ErrMaxBytes is the ErrFull of a store that has reached MaxBytes, as opposed to a full disk.
+	ErrMaxBytes = commitlog.ErrMaxBytes
 	// ErrDisk means that the disk rejects writes. It ends when writing is possible again.
 	ErrDisk = commitlog.ErrDisk
 	// ErrBroken means that a flush failed, so the content of the disk is unknown, or that another program has

@@ -137,7 +137,7 @@ func withCause(row *edgeRow, a enroll.Applicant) enroll.Applicant {
 	id := &a.Identity
 	switch verdict := enroll.ReasonOf(row.verify(id)); {
 	case a.Joining && row.hasReplaced(a.Former, id.Token), !a.Joining && verdict == enroll.EdgeRevoked && row.hasReplaced(id.Enrollment, id.Token):
-		a.Cause, a.Refusal.Detail = enroll.CauseReplaced, "it was replaced by another host, which has evicted it"
+		a.Cause, a.Refusal.Detail = enroll.CauseReplaced, "another host has replaced it"
 		if a.Mark != "" && slices.ContainsFunc(row.hosts(), func(e enrollment) bool { return !e.Revoked && e.Place.Mark == a.Mark }) {
 			a.Cause, a.Refusal.Detail = enroll.CauseReturned, "its data disk is back, and another store has taken its id meanwhile"
 		}

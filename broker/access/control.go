@@ -171,7 +171,7 @@ func (c *Control) openTable(fsys segment.FS, dir string) (table *userTable, foun
 	if loaded == nil {
 		loaded = &tableFile{}
 	} else if info, err := fsys.Stat(path); err == nil && info.Mode().Perm()&0o077 != 0 {
-		c.o.Logger.Warn("others can read the secret keys of all users; take the right away", "file", path, "mode", info.Mode().Perm())
+		c.o.Logger.Warn("other users of this host can read the passwords; restrict the file's mode", "file", path, "mode", info.Mode().Perm())
 	}
 	return &userTable{Table: statefile.NewTable(loaded.DataVersion, c.usersOf(loaded, path), statefile.TableOptions[user, tableFile]{
 		File: file, Form: form, Saved: c.publish, Now: c.o.Now,
@@ -187,7 +187,7 @@ func (c *Control) usersOf(loaded *tableFile, path string) changes {
 		}
 		u, err := row.user(name)
 		if err != nil {
-			c.o.Logger.Error("user in the table is left out", "file", path, "user", name, "err", err)
+			c.o.Logger.Error("ignoring an invalid entry in the table of users", "file", path, "user", name, "err", err)
 			continue
 		}
 		users[name] = u
@@ -261,7 +261,7 @@ func (c *Control) nameLeftOver(configured []Login) {
 		if u.configured == "" || !u.super || u.disabled || slices.ContainsFunc(configured, func(l Login) bool { return l.Name == name }) {
 			continue
 		}
-		c.o.Logger.Warn("a user that the configuration does not name any more is still a super user; delete it if nobody needs it", "user", name)
+		c.o.Logger.Warn("a former administrator from the configuration is still a super user; delete it if nobody needs it", "user", name)
 	}
 }
 

@@ -74,7 +74,7 @@ func mayJoin(now *edgeView, req *enroll.Request) error {
 	case len(hosts) > 0 && !req.Named:
 		return enroll.JoinDenied.Refusef("the edge id %s is taken", id.Edge)
 	case now.Get(id.Edge).hasReplaced(req.Former, id.Token):
-		return enroll.JoinDenied.Refusef("another host has replaced this one as edge %s, and a join would evict it", id.Edge)
+		return enroll.JoinDenied.Refusef("another host has replaced this one as edge %s, and would be replaced by this join", id.Edge)
 	case slices.ContainsFunc(hosts, func(e enrollment) bool { return e.Token == id.Token && e.Revoked }):
 		return enroll.JoinDenied.Refusef("edge %s has been revoked since the token was made", id.Edge)
 	}

@@ -147,7 +147,7 @@ func (g *guard) authenticate(req *protocol.Command) *protocol.Error {
 	password, matches := g.verifier.match(req, func() bool { return amongServers(g.code) && g.user.forServers.validAt(g.control.o.Now()) })
 	switch {
 	case !matches || g.user == g.of.nobody:
-		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "the signature does not fit: there is no user %.64q, or the secret key is another", name)
+		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "the signature does not fit: there is no user %.64q with this password", name)
 	case g.user.disabled:
 		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "User:%s is disabled.", name)
 	}

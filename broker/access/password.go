@@ -23,7 +23,7 @@ func (c *Control) SignIn(l Login, from netip.Addr) (err *protocol.Error) {
 	case l.Name == "":
 		err = errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "requests must come with the name and the password of a user here")
 	case !g.user.hasPassword(l.Password) || g.user == g.of.nobody:
-		err = errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "there is no user %.64q, or the password is another", l.Name)
+		err = errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "there is no user %.64q with this password", l.Name)
 	case g.user.disabled:
 		err = errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "User:%s is disabled.", l.Name)
 	default:

@@ -121,7 +121,7 @@ func parseRule(e protocol.PolicyEntryInfo) (r rule, err error) {
 		return r, err
 	}
 	if len(e.SourceIPs) > maxSources {
-		return r, fmt.Errorf("a rule for %d sources, at most %d are taken; networks such as 10.0.0.0/8 take the place of many", len(e.SourceIPs), maxSources)
+		return r, fmt.Errorf("a rule for %d sources, but the limit is %d; list networks such as 10.0.0.0/8 instead", len(e.SourceIPs), maxSources)
 	}
 	for _, text := range e.SourceIPs {
 		source, err := parseSource(text)

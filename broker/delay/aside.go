@@ -149,7 +149,7 @@ func readdress(m *message.Message, topic string, queue int32, name string, value
 	m.Properties = message.AppendProperty(props, name, strconv.FormatInt(value, 10))
 	m.Topic, m.QueueID = topic, queue
 	if len(m.Properties) > message.MaxPropertiesLen-roomForWait {
-		return protocol.Errorf(protocol.MessageIllegal, "properties of %d bytes leave no room for a delay", len(m.Properties))
+		return protocol.Errorf(protocol.MessageIllegal, "properties of %d bytes leave no space for a delay", len(m.Properties))
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func openCounts(o *Options) *counts {
 	}
 	loaded, _, err := c.file.LoadOrSetAside(o.Now())
 	if err != nil {
-		o.Logger.Warn("counts of delayed messages begin anew", "err", err)
+		o.Logger.Warn("cannot read the counts of delayed messages; starting them from zero", "err", err)
 	}
 	if loaded != nil {
 		c.version = loaded.DataVersion

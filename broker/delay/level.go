@@ -48,7 +48,7 @@ func (l *level) run(ctx context.Context) error {
 	trouble := backoff{o: l.o}
 	for ctx.Err() == nil {
 		rest, err := l.step(ctx)
-		if pausing := trouble.after(err, "delayed messages cannot be delivered; trying on", "level", l.number); pausing > 0 {
+		if pausing := trouble.after(err, "cannot deliver delayed messages; retrying", "level", l.number); pausing > 0 {
 			wake.Sleep(ctx, pausing)
 		} else if rest > 0 {
 			l.shrink()
@@ -218,7 +218,7 @@ func (n *senders) home(o *Options, m *message.Message) bool {
 	id, _ := message.Property(m.Properties, message.PropertyRealQueueID)
 	queue, err := strconv.ParseInt(string(id), 10, 32)
 	if len(topic) == 0 || err != nil {
-		o.Logger.Error("delayed message is dropped: it does not say where to", "topic", m.Topic, "queue", m.QueueID, "offset", m.QueueOffset)
+		o.Logger.Error("a delayed message names no topic or queue; dropping it", "topic", m.Topic, "queue", m.QueueID, "offset", m.QueueOffset)
 		return false
 	}
 	if n.topic != string(topic) {

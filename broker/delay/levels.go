@@ -63,7 +63,7 @@ func openLevels(o *Options, path string) (*levels, error) {
 		at, known := t.saved[int32(n+1)]
 		begin := min(max(at, l.queue.Min()), l.queue.Max())
 		if known && begin != at {
-			o.Logger.Error("delay level set to what its queue has", "level", n+1, "from", at, "to", begin)
+			o.Logger.Error("the position of a delay level is outside its queue; correcting it", "level", n+1, "from", at, "to", begin)
 		}
 		cursor := landing.Name("delay-level", strconv.Itoa(l.number))
 		l.marksOf = inQueueOrder(cursor)

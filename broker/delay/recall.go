@@ -38,7 +38,7 @@ func (s *Scheduler) Recall(ctx context.Context, h message.RecallHandle, born tim
 			return outcome, err
 		}
 	}
-	return Unknown, errors.New("the message is stored anew all the time")
+	return Unknown, errors.New("the message keeps moving in the log; try again")
 }
 
 // recall does it once. again tells that the message was stored anew in the meantime.

@@ -39,7 +39,7 @@ func (r *releaser) all(ctx context.Context, messages []message.Message, marksOf 
 		return false, err
 	case len(messages) == 1:
 		m := &messages[0]
-		r.o.Logger.Error("delayed message is dropped: it cannot be stored", "topic", m.Topic, "bytes", len(m.Body), "err", err)
+		r.o.Logger.Error("cannot store a delayed message; dropping it", "topic", m.Topic, "bytes", len(m.Body), "err", err)
 		return true, nil
 	}
 	r.most = len(messages) / 2

@@ -149,7 +149,7 @@ func (s *Scheduler) keep(ctx context.Context) error {
 }
 
 var (
-	errHeld = errors.New("delayed messages in it are being stored anew")
+	errHeld = errors.New("delayed messages in it are being copied")
 	errFull = errors.New("nearly all that is kept are delayed messages that still wait")
 )
 

@@ -107,7 +107,7 @@ func (t *timer) begin(own *progress, other foreign, found bool) error {
 	}
 	t.includeMarks()
 	if t.known == 0 && !t.wheel && t.queue.Max() > t.queue.Min() {
-		t.o.Logger.Error("nothing says which delayed messages were delivered; all in the log come", "messages", t.queue.Max()-t.queue.Min())
+		t.o.Logger.Error("cannot tell which delayed messages were delivered; delivering all that the log has", "messages", t.queue.Max()-t.queue.Min())
 	}
 	return t.rebuild()
 }
@@ -124,7 +124,7 @@ func (t *timer) takeOver(own *progress, other foreign) {
 	if own != nil && own.passed.gone <= t.known {
 		t.passed.gone = own.passed.gone
 	}
-	t.o.Logger.Info("delayed messages of Apache's broker are taken over", "read to", time.UnixMilli(other.readTime), "offset", t.known)
+	t.o.Logger.Info("continuing with the delayed messages of Apache's broker", "read to", time.UnixMilli(other.readTime), "offset", t.known)
 }
 
 // resume goes on from progress that was saved.
@@ -133,7 +133,7 @@ func (t *timer) resume(own *progress) (err error) {
 	t.passed, t.known = own.passed.clone(), min(own.known, end)
 	t.includeMarks()
 	if own.known > end { // the log lost its end, and other messages take those places
-		t.o.Logger.Error("timer set back to its queue's end", "from", own.known, "to", end)
+		t.o.Logger.Error("the timer is beyond the end of its queue; moving it back", "from", own.known, "to", end)
 		t.passed.gone = min(t.passed.gone, end)
 		return t.rebuild()
 	}
@@ -157,7 +157,7 @@ func (t *timer) resume(own *progress) (err error) {
 	t.newest = readID(t.o.Spool, t.queue, max(t.read-1, 0))
 	t.readTo.Store(t.read)
 	if err := t.recount(); err != nil {
-		t.o.Logger.Error("timer log is made anew", "err", err)
+		t.o.Logger.Error("cannot use the timer log; rebuilding it", "err", err)
 		return t.rebuild()
 	}
 	return nil
@@ -231,7 +231,7 @@ func (t *timer) run(ctx context.Context) error {
 	trouble := backoff{o: t.o}
 	for ctx.Err() == nil {
 		rest, err := t.step(ctx)
-		if pausing := trouble.after(err, "delayed messages cannot be delivered; trying on"); pausing > 0 {
+		if pausing := trouble.after(err, "cannot deliver delayed messages; retrying"); pausing > 0 {
 			wake.Sleep(ctx, pausing)
 		} else if rest > 0 {
 			wake.SleepOr(ctx, min(rest, recheck), t.room.wake)
@@ -268,7 +268,7 @@ func (t *timer) step(ctx context.Context) (rest time.Duration, err error) {
 	}
 	err = errors.Join(err, deliverErr, searchErr, moveErr)
 	if errors.Is(err, timerlog.ErrDamaged) {
-		t.o.Logger.Error("timer log is made anew", "err", err)
+		t.o.Logger.Error("cannot use the timer log; rebuilding it", "err", err)
 		return 0, t.rebuild()
 	}
 	return rest, err

@@ -156,7 +156,7 @@ func rowsOf(loaded *groupsFile, path string, log *slog.Logger) changes {
 			continue
 		}
 		if err := checkStored(name); err != nil {
-			log.Warn("group in the table is left out", "path", path, "group", name, "err", err)
+			log.Warn("ignoring an invalid entry in the table of groups", "path", path, "group", name, "err", err)
 			continue
 		}
 		c.GroupName = name
@@ -332,7 +332,7 @@ func notExist(name string) error {
 
 func (t *Table) room(count int) error {
 	if count > t.o.MaxGroups {
-		return protocol.Errorf(protocol.SystemError, "no room for another group: the limit is %d groups", t.o.MaxGroups)
+		return protocol.Errorf(protocol.SystemError, "cannot create another group: the limit is %d groups", t.o.MaxGroups)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func Open(o Options) (*Table, error) {
 		err = t.replay()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open the landing cursors: %w", err)
+		return nil, fmt.Errorf("cannot open the table of repeated sends: %w", err)
 	}
 	t.keys.short, t.producers.short = false, false // a replay takes no time
 	o.Spool.HoldBy(t.hold)
@@ -75,7 +75,7 @@ func (t *Table) parse(data []byte) error {
 		return err
 	}
 	if len(s.Secret) != len(t.secret) || len(s.Cursors)%cursorBytes != 0 || s.Log < 0 || !s.Keys.valid() || !s.Producers.valid() {
-		return errors.New("not a snapshot of landing cursors")
+		return errors.New("not a table of repeated sends")
 	}
 	t.secret = secret(s.Secret)
 	t.saved.Store(s.Log)
@@ -92,7 +92,7 @@ func (t *Table) replay() error {
 	if !errors.Is(err, spool.ErrNoBoundary) {
 		return err
 	}
-	t.o.Logger.Warn("the landing cursors do not fit the log: they are made of it anew", "file", t.o.Path, "err", err)
+	t.o.Logger.Warn("the table of repeated sends does not match the log; rebuilding it", "file", t.o.Path, "err", err)
 	clear(t.cursors)
 	t.keys.load(&savedWindow{})
 	t.producers.load(&savedWindow{})
@@ -168,7 +168,7 @@ func (t *Table) write() error {
 		err = t.saveFile(s)
 	}
 	if err != nil {
-		return fmt.Errorf("save the landing cursors: %w", err)
+		return fmt.Errorf("cannot save the table of repeated sends: %w", err)
 	}
 	t.saved.Store(s.Log)
 	t.saver.Include() // Claim needs any snapshot, and the others ask again if this one is too old

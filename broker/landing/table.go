@@ -73,7 +73,7 @@ type cursor struct {
 }
 
 // ErrStale refuses messages that do not follow the cursor, or whose ticket is not the last.
-var ErrStale = protocol.Errorf(protocol.LandingStale, "the cursor is not where the request expects it; open the landing again")
+var ErrStale = protocol.Errorf(protocol.LandingStale, "the cursor is not where the request expects it; open the cursor again")
 
 // Claim says where a cursor is, once that is durable, and gives out a new ticket for it. The
 // answer is final: what is still on its way with an older ticket will not land.
@@ -169,5 +169,5 @@ func (t *Table) evictLocked() {
 	for _, id := range most {
 		delete(t.cursors, id)
 	}
-	t.o.Logger.Warn("too many landing cursors: the longest unused are forgotten", "limit", t.o.MaxCursors, "forgotten", len(most))
+	t.o.Logger.Warn("the table of repeated sends is full; forgetting the senders that have been silent longest", "limit", t.o.MaxCursors, "forgotten", len(most))
 }

@@ -17,7 +17,7 @@ const (
 
 // windowShort is reported when so many message ids or idempotency keys arrive that each is remembered for less than a minute.
 var windowShort = health.Kind{Code: "deduplication-window-short", Severity: health.Notice,
-	Fix: "Send with the Go SDK, or name whole batches with Idempotency-Key, or spread the load over more nodes."}
+	Fix: "Give one Idempotency-Key to a whole batch, send with the Go SDK, or spread the load over more hosts."}
 
 // A request is the latest one of a Key or Producer cursor.
 type request struct {

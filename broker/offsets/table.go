@@ -169,7 +169,7 @@ func (t *Table) fill(loaded *offsetsFile, path string, moved bool) {
 		}
 		topic, group, ok := strings.Cut(name, "@")
 		if !ok {
-			t.o.Logger.Warn("entry in the offset table is left out", "path", path, "entry", name)
+			t.o.Logger.Warn("ignoring an invalid entry in the table of offsets", "path", path, "entry", name)
 			continue
 		}
 		k := key{strings.Clone(topic), strings.Clone(group)}
@@ -197,7 +197,7 @@ func loadOther(fsys segment.FS, o *Options) (*offsetsFile, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case errors.Is(err, segment.ErrStateLost):
-		o.Logger.Warn("other table of offsets cannot be read", "path", o.Other, "err", err)
+		o.Logger.Warn("cannot read the other table of offsets", "path", o.Other, "err", err)
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("offsets: %w", err)

@@ -91,7 +91,7 @@ func (s *Service) adoptFrom(ctx context.Context, queue *spool.Queue) error {
 func (s *Service) adoptOne(m *message.Message) {
 	var c foreignCheck
 	if err := protocol.Unmarshal(m.Body, &c); err != nil {
-		s.Logger.Error("a check point of Apache's broker cannot be read", "offset", m.QueueOffset, "err", err)
+		s.Logger.Error("cannot read a checkpoint of Apache's broker", "offset", m.QueueOffset, "err", err)
 		return
 	}
 	p := place{c.Topic, c.Group, c.Queue}

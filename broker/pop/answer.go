@@ -88,7 +88,7 @@ func (t *taker) appendRetried(dst []byte, k *taken, record []byte) []byte {
 	m.Properties = message.AppendProperty(slices.Clip(m.Properties), message.PropertyPopCheckPoint, string(handle.AppendTo(nil)))
 	longer, err := message.AppendRecord(dst, &m, false)
 	if err != nil {
-		t.Logger.Error("a message that was popped again cannot be given out", "topic", k.topic, "queue", k.queue, "offset", m.QueueOffset, "err", err)
+		t.Logger.Error("cannot redeliver a popped message", "topic", k.topic, "queue", k.queue, "offset", m.QueueOffset, "err", err)
 	}
 	return longer
 }

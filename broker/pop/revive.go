@@ -142,7 +142,7 @@ func (b *revival) announce(m *message.Message, group string) {
 
 func (b *revival) postpone(ctx context.Context, c *check, err error) {
 	if c.tries == 0 && ctx.Err() == nil {
-		b.Logger.Error("popped messages cannot be given back; trying on", "topic", c.lane.topic, "group", c.lane.group,
+		b.Logger.Error("cannot redeliver popped messages; retrying", "topic", c.lane.topic, "group", c.lane.group,
 			"queue", c.lane.queue, "offset", c.start, "err", err)
 	}
 	b.inflight.postpone(c, wake.Backoff{Min: reviveRetry, Max: reviveRetryMax}.Delay(int(c.tries)))

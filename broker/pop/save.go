@@ -77,7 +77,7 @@ func (k *keeper) open(fsys segment.FS, path string, log *slog.Logger, committed 
 		return fmt.Errorf("messages in flight: %w", err)
 	}
 	if lost {
-		log.Error("popped messages that were not acknowledged are not known any more and will not come again", "path", path)
+		log.Error("lost the record of unacknowledged pops; those messages are not redelivered", "path", path)
 	}
 	if state == nil {
 		return nil

@@ -176,7 +176,7 @@ func (t *Table) admit() bool {
 	}
 	t.entries.Add(-1)
 	if !t.full.Swap(true) {
-		t.o.Logger.Warn("no statistics of further topics and groups", "limit", t.o.MaxEntries)
+		t.o.Logger.Warn("the table of statistics is full; leaving out further topics and groups", "limit", t.o.MaxEntries)
 	}
 	return false
 }

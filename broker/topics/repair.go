@@ -42,7 +42,7 @@ func (t *Table) repairedRows() changes {
 			t.o.Logger.Warn("cannot restore a topic with an invalid name; its messages are not readable", "topic", name)
 			continue
 		default:
-			t.o.Logger.Warn("topic is known by its messages only", "topic", name, "queues", queues)
+			t.o.Logger.Warn("a topic is missing from the table; restoring it from its messages", "topic", name, "queues", queues)
 		}
 		repaired[name] = t.newTopic(c)
 		if old := t.View().Get(name); old != nil {

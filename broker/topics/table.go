@@ -160,7 +160,7 @@ func (t *Table) rowsOf(loaded *topicsFile, path string) (rows map[string]*Topic,
 			if t.o.Broker != "" && strings.TrimPrefix(name, message.SyncMemberPrefix) == t.o.Broker {
 				continue // Apache's broker names two topics after itself, whatever its name is
 			}
-			t.o.Logger.Warn("topic in the table is left out", "path", path, "topic", name, "err", err)
+			t.o.Logger.Warn("ignoring an invalid entry in the table of topics", "path", path, "topic", name, "err", err)
 			damaged = true
 			continue
 		}
@@ -333,7 +333,7 @@ func (t *Table) ensure(name string, timeout time.Duration, config func(*View) (p
 // room says whether a table of so many topics is within the limit.
 func (t *Table) room(count int) error {
 	if count > t.o.MaxTopics {
-		return protocol.Errorf(protocol.SystemError, "no room for another topic: the limit is %d topics", t.o.MaxTopics)
+		return protocol.Errorf(protocol.SystemError, "cannot create another topic: the limit is %d topics", t.o.MaxTopics)
 	}
 	return nil
 }

@@ -62,12 +62,12 @@ func (c *Coordinator) check(ctx context.Context) (oldest int64) {
 	}
 	c.replaceAll()
 	if n := c.checks.lost; n > 0 {
-		c.o.Logger.Error("half messages left the log before anybody decided", "number", n)
+		c.o.Logger.Error("half messages were deleted before their transactions were decided", "number", n)
 	}
 	return oldest
 }
 
-var errHeld = errors.New("half messages in it are being stored anew")
+var errHeld = errors.New("half messages in it are being copied")
 
 // hold is a spool.Holder: it keeps files of the log with open half messages until a round has
 // stored those anew.

@@ -212,6 +212,6 @@ func (c *Coordinator) Settle() {
 	defer c.mu.Unlock()
 	c.follow()
 	if err := errors.Join(c.saveAll(), c.progress.files.close()); err != nil {
-		c.o.Logger.Warn("the table of transactions is not saved; the next start reads the log", "err", err)
+		c.o.Logger.Warn("cannot save the table of transactions; the next start reads the log", "err", err)
 	}
 }

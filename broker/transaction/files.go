@@ -61,7 +61,7 @@ func (f *files) load(add func(unit)) (read int64, ok bool, err error) {
 	}
 	redo, err := f.fs.ReadFile(f.redoPath)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		f.log.Warn("the redo log of transactions cannot be read; the log itself has what it says", "err", err)
+		f.log.Warn("cannot read the redo log of transactions; recovering them from the commit log", "err", err)
 	}
 	f.tableBytes = int64(len(units))
 	for _, part := range [][]byte{units, redo} {

@@ -54,7 +54,7 @@ func (c *Coordinator) save(ctx context.Context, oldest int64) {
 		p.waiting = c.note(oldest)
 	}
 	if err != nil && !p.failing {
-		c.o.Logger.Error("the table of transactions is not saved; trying on", "err", err)
+		c.o.Logger.Error("cannot save the table of transactions; retrying", "err", err)
 	}
 	p.failing = err != nil
 }

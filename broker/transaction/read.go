@@ -34,7 +34,7 @@ func (c *Coordinator) each(q *spool.Queue, from int64, f func(v *message.View)) 
 func (c *Coordinator) follow() {
 	end := c.o.Spool.Dispatched()
 	if gone := c.halves.Min() - c.next; gone > 0 {
-		c.o.Logger.Error("half messages were deleted before they were looked at", "number", gone)
+		c.o.Logger.Error("half messages were deleted before their first check", "number", gone)
 		c.counters.lost.Add(gone)
 	}
 	c.next = c.each(c.halves, c.next, c.takeIn)

@@ -52,7 +52,7 @@ func (c *Coordinator) replaceAll() {
 			err := c.replace(list, to)
 			k.full = err != nil
 			if err != nil {
-				c.o.Logger.Error("half messages stay where they are; trying on", "number", len(list), "err", err)
+				c.o.Logger.Error("cannot move half messages; retrying", "number", len(list), "err", err)
 			}
 		}
 	}
@@ -177,7 +177,7 @@ func (c *Coordinator) settleRemovals(by *burst, list []removal, to state) {
 	if to == givenUp {
 		c.table.settle(by)
 		c.counters.givenUp.Add(int64(len(list)))
-		c.o.Logger.Warn("half messages given up", "number", len(list), "now in", message.TopicTransactionCheckMax)
+		c.o.Logger.Warn("no producer has decided these transactions; moving their messages to a system topic", "number", len(list), "now in", message.TopicTransactionCheckMax)
 		return
 	}
 	for i := range list {

@@ -29,7 +29,7 @@ func (c *Coordinator) Resume(_ context.Context, _ *remoting.Conn, req *protocol.
 func (c *Coordinator) resume(offset int64) error {
 	m, err := c.message(offset)
 	if err != nil || m.Topic != message.TopicTransactionCheckMax {
-		return protocol.Errorf(protocol.SystemError, "there is no message at offset %d of the log that was given up", offset)
+		return protocol.Errorf(protocol.SystemError, "offset %d of the log has no message of an abandoned transaction", offset)
 	}
 	by := &burst{from: c.o.Spool.Dispatched()}
 	defer c.table.giveBack(by)

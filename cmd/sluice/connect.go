@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,8 @@ type reach struct {
 	verbose     bool
 	signs       bool // the client has a credential
 	established bool // a request has succeeded, so the connection flags are right
+	// servers says what the command expects at the addresses that it has found by itself, such as "the core".
+	servers map[string]string
 
 	// onWarning, if set, makes the client log warnings without --verbose, and receives the error of each.
 	onWarning func(error)
@@ -54,7 +57,7 @@ func addReachFlags(cmd *cobra.Command, s streams) *reach {
 	durationVar(cmd, &r.timeout, "timeout", 3*time.Second, "time limit of each request")
 	cmd.Flags().StringVar(&r.accessKey, "access-key", "", "sign requests as this `USER`; default: access.admin of the local process")
 	cmd.Flags().StringVar(&r.secretFile, "secret-key-file", "", "`FILE` that contains the user's secret key")
-	cmd.Flags().BoolVarP(&r.verbose, "verbose", "v", false, "log the client's activity to stderr")
+	cmd.Flags().BoolVarP(&r.verbose, "verbose", "v", false, "log the client's activity to stderr, and print errors in full")
 	return r
 }
 
@@ -152,7 +155,7 @@ func (r *reach) with(cmd *cobra.Command, f func(ctx context.Context, c *client.C
 		warnAway(ctx, cmd.ErrOrStderr(), c)
 	}
 	stop()
-	return errors.Join(r.explain(err, c.NameServers()), <-ended)
+	return r.plain(errors.Join(r.explain(err, c.NameServers()), <-ended))
 }
 
 // runE returns the RunE of a command that has nothing to check before it connects.
@@ -187,6 +190,7 @@ func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
 		network = contact.TLS.Network(nil)
 	}
 	r.signs = credentials.AccessKey != ""
+	r.noteServers(contact)
 	log := r.logger(cmd)
 	log.Debug("connecting", "namesrv", strings.Join(contact.NameServers, ";"), "user", credentials.AccessKey)
 	c, err := client.New(client.Options{
@@ -208,6 +212,7 @@ func (r *reach) logger(cmd *cobra.Command) *slog.Logger {
 	o.ReplaceAttr = func(_ []string, a slog.Attr) slog.Attr {
 		if err, ok := a.Value.Any().(error); ok && r.onWarning != nil {
 			r.onWarning(err)
+			a.Value = slog.AnyValue(r.plain(err))
 		}
 		return a
 	}
@@ -219,13 +224,37 @@ func (r *reach) explain(err error, addresses []string) error {
 	switch {
 	case r.established:
 	case !r.signs && r.local.process != nil && errcode.Is(err, protocol.NoPermission):
-		return fmt.Errorf("%w; to sign requests, give -c with the server's configuration, or --access-key and --secret-key-file", err)
+		const advice = "give -c with the server's configuration or a credentials file, or --access-key and --secret-key-file"
+		if errcode.ReasonOf(err) == errcode.LoginRejected && !r.verbose {
+			return plainError{"the server needs a login; " + advice, err}
+		}
+		return fmt.Errorf("%w; to log in, %s", err, advice)
 	case closedByServer(err):
 		return r.tls.explainClosed(err)
 	case errors.Is(err, remoting.ErrNotSent) && !isHandshakeError(err) && !r.named() && !r.local.process.named() && addresses[0] == r.local.nameServer:
 		return fmt.Errorf("%w; to use a sidecar or a server on another host, set -n or %s", err, nameServerVariable)
 	}
 	return err
+}
+
+// noteServers records what the contact's addresses are, unless the user has named them.
+func (r *reach) noteServers(contact node.Contact) {
+	r.servers = map[string]string{}
+	for _, address := range contact.NameServers {
+		if contact.Sidecar {
+			r.servers[address] = "the sidecar"
+		} else if !r.named() {
+			r.servers[address] = "the core"
+		}
+	}
+}
+
+// plain words the failed requests in an error for people. With --verbose, it keeps the whole chain.
+func (r *reach) plain(err error) error {
+	if err == nil || r.verbose {
+		return err
+	}
+	return plainError{plainText(err.Error(), func(address string) string { return cmp.Or(r.servers[address], "the server") }), err}
 }
 
 // closedByServer reports whether a server accepted the connection and closed it without a response.

@@ -75,7 +75,7 @@ its first message, if it cannot commit at its end, or if it is interrupted befor
 				return missing
 			}
 			var search errgroup.Group
-			search.Go(func() error { return awaitTopic(ctx, c, args[0], missing) })
+			search.Go(func() error { return awaitTopic(ctx, c, args[0], missing, cmd.ErrOrStderr()) })
 			err := o.consume(ctx, stop, c, push, cmd.OutOrStdout())
 			stop()
 			if missing = search.Wait(); missing != nil && cmd.Context().Err() != nil && !o.receiving.Load() {
@@ -111,8 +111,13 @@ func isSetupError(err error) bool {
 }
 
 // awaitTopic repeats a failed route query until it succeeds or ctx ends. It returns the last failure.
-func awaitTopic(ctx context.Context, c *client.Client, topic string, failure error) error {
-	for failure != nil && ctx.Err() == nil {
+// It prints a note once a topic has been missing for longer than a first message needs to create it.
+func awaitTopic(ctx context.Context, c *client.Client, topic string, failure error, notes io.Writer) error {
+	const quietSeconds = 2
+	for waited := 0; failure != nil && ctx.Err() == nil; waited++ {
+		if waited == quietSeconds && errcode.Is(failure, protocol.TopicNotExist) {
+			_ = printLine(notes, "the topic %s does not exist yet; waiting for its first message", topic)
+		}
 		wake.Sleep(ctx, time.Second)
 		if _, err := c.QueryRoute(ctx, topic); ctx.Err() == nil {
 			failure = err

@@ -37,7 +37,7 @@ the host's token or its edge.
 
 A clone gets a new id, and so does a host whose id is that of a connected edge. A host that another has replaced is
 rescued: it may only deliver its messages, under the old id. Other hosts keep their ids. With --id, the host becomes
-that edge, and evicts the host that has the id.`,
+that edge, and replaces the host that has the id.`,
 		Example: "  sluice edge admit 5d41402abc4b2a76b9719d91 -c core.yaml\n  sluice edge admit 5d41402abc4b2a76b9719d91 --id plant-8 -c core.yaml",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -64,7 +64,7 @@ func (a *admission) String() string {
 	case a.Rescues != "":
 		return text + ", which only delivers the messages of " + a.Rescues
 	case a.Evicts:
-		return text + ", which evicts the host that had this id"
+		return text + ", which replaces the host that had this id"
 	default:
 		return text
 	}
@@ -108,7 +108,7 @@ func (a *admission) decide(ctx context.Context, c *client.Client, applicant *enr
 	case a.Evicts && err != nil:
 		return nil, errors.Join(fmt.Errorf("cannot tell whether edge %s is connected", wanted), err)
 	case a.Evicts && standing.Live && a.yes.missing():
-		return nil, usagef("edge %s is connected, and would be evicted; choose another id, or confirm with --yes", wanted)
+		return nil, usagef("edge %s is connected, and would be replaced; choose another id, or confirm with --yes", wanted)
 	}
 	if applicant.Joining && id.Edge == wanted && standing.Taken {
 		preview := enroll.Update{Edges: []string{id.Edge}, Send: id.Send, Receive: id.Receive, Keeps: &applicant.Identity.Keeps, Preview: true}

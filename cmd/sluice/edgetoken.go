@@ -114,7 +114,7 @@ func announceToken(cmd *cobra.Command, core node.Contact, token *enroll.Token) e
 	_, err = updateEdges(ctx, c, &preview, cmd.ErrOrStderr())
 	asking.Wait()
 	if standing.Live {
-		cmd.PrintErrf("warning: edge %s is connected; a host that joins with this token replaces it, and the connected one is evicted\n", token.Edge)
+		cmd.PrintErrf("warning: edge %s is connected; a host that joins with this token replaces it, and the core then refuses the connected one\n", token.Edge)
 	}
 	return err
 }

@@ -23,6 +23,19 @@ func explainFlag(cmd *cobra.Command, err error) error {
 	return fmt.Errorf("%w; %s", err, cmp.Or(flagHint(cmd, name), "see "+cmd.CommandPath()+" --help"))
 }
 
+// checkHostFlag rejects "-h HOST", with which other clients name a server. It would print the help and succeed.
+func checkHostFlag(root *cobra.Command, args []string) error {
+	cmd, rest, _ := root.Find(args) // checkCommandName reports its error
+	if end := slices.Index(rest, "--"); end >= 0 {
+		rest = rest[:end]
+	}
+	i := slices.Index(rest, "-h")
+	if i < 0 || i == len(rest)-1 || strings.HasPrefix(rest[i+1], "-") || !hasFlag(cmd, "namesrv") {
+		return nil
+	}
+	return usagef("-h prints the help, and takes no value; to name a server, use -n HOST:PORT")
+}
+
 // flagHint returns what to write instead of a flag that cmd lacks, or "". A known word is never taken for a misspelling.
 func flagHint(cmd *cobra.Command, name string) string {
 	written := "--" + name

@@ -59,7 +59,6 @@ var foreignFlags = glossary{
 	{"--conf, --config-file, --creds, run --file, run -f", "--config"},
 	{"--file, -f, spool export --output, spool export -o", "FILE"},
 	{"--data-dir", "--data, DIR"},
-	{"run --data, run --data-dir", "--set data=DIR"},
 	{"run --role, run --roles", "--set roles=ROLE"},
 	{"run --verbose, run --debug, run --log-level, run -v", "--set log.level=debug"},
 	{"run --dry-run, run --check, run -t", "sluice config check"},

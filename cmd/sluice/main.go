@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func dispatch(ctx context.Context, root *cobra.Command, args []string) error {
 		return root.ExecuteContext(ctx)
 	}
 	rejectUnknownHelp(root)
-	if err := checkCommandName(root, args); err != nil {
+	if err := cmp.Or(checkCommandName(root, args), checkHostFlag(root, args)); err != nil {
 		return err
 	}
 	root.SetFlagErrorFunc(explainFlag)

@@ -35,6 +35,7 @@ To apply a new configuration, change the file, send SIGHUP or run 'sluice reload
 		Args: cobra.NoArgs,
 	}
 	loader := addConfigFlags(cmd, s)
+	data := cmd.Flags().String("data", "", "keep the data in `DIR`, as with --set data=DIR")
 	profile := cmd.Flags().String("pprof", "", "serve profiles on the loopback `ADDR` (host:port)")
 	lastGood := cmd.Flags().String("last-good", "", "keep the last good configuration in `FILE`, and start with it if the current one is invalid")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -42,6 +43,9 @@ To apply a new configuration, change the file, send SIGHUP or run 'sluice reload
 		cmd.Root().SetOut(logwriter.New(cmd.OutOrStdout()))
 		cmd.Root().SetErr(logwriter.New(cmd.ErrOrStderr()))
 		o := node.Options{Loader: loader(), LastGood: *lastGood, Log: cmd.ErrOrStderr()}
+		if cmd.Flags().Changed("data") {
+			o.Loader.Set = append(o.Loader.Set, "data="+*data)
+		}
 		if *profile != "" {
 			var err error
 			// Profiles expose the contents of memory.

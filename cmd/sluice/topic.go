@@ -149,7 +149,7 @@ type where struct{ broker, cluster string }
 
 func addWhereFlags(cmd *cobra.Command) *where {
 	w := &where{}
-	cmd.Flags().StringVar(&w.broker, "broker", "", "only the broker at `ADDR` (host:port)")
+	cmd.Flags().StringVar(&w.broker, "broker", "", "only the master with this broker `NAME` or address")
 	cmd.Flags().StringVar(&w.cluster, "cluster", "", "only the masters of the cluster `NAME`; default: all masters")
 	cmd.MarkFlagsMutuallyExclusive("broker", "cluster")
 	return w
@@ -158,7 +158,11 @@ func addWhereFlags(cmd *cobra.Command) *where {
 // each calls f for every broker, the others too when one fails.
 func (w *where) each(ctx context.Context, c *client.Client, f func(addr string) error) error {
 	if w.broker != "" {
-		return f(w.broker)
+		address, err := clusteradmin.MasterAddress(ctx, c, w.broker)
+		if err != nil {
+			return err
+		}
+		return f(address)
 	}
 	addrs, err := clusteradmin.Masters(ctx, c, w.cluster)
 	for _, addr := range addrs {
@@ -178,9 +182,12 @@ func (w *where) checkTopic(ctx context.Context, c *client.Client, topic string) 
 	case w.cluster != "" && !slices.ContainsFunc(route.BrokerDatas, func(b protocol.BrokerData) bool { return b.Cluster == w.cluster }):
 		return fmt.Errorf("topic %q does not exist in cluster %q", topic, w.cluster)
 	case w.broker != "": // a user who may delete the topic need not be allowed to read its settings
-		if _, exists, err := (brokerTopic{c, w.broker, topic}).config(ctx); err == nil && !exists {
-			return fmt.Errorf("topic %q does not exist on %s", topic, w.broker)
-		}
+		return w.each(ctx, c, func(address string) error {
+			if _, exists, err := (brokerTopic{c, address, topic}).config(ctx); err == nil && !exists {
+				return fmt.Errorf("topic %q does not exist on %s", topic, w.broker)
+			}
+			return nil
+		})
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ const (
 )
 
 // ErrMalformed is wrapped by errors of bodies that cannot be read.
-var ErrMalformed = errors.New("malformed landing body")
+var ErrMalformed = errors.New("malformed batch of forwarded messages")
 
 // AppendEntry appends m, whose QueueOffset is its sequence number.
 func AppendEntry(dst []byte, m *message.Message, fingerprint int64) []byte {

@@ -14,7 +14,7 @@ import (
 
 // ErrFull says that there is no room for a letter, and none may be given up for
 // it. The message must stay in the spool, and its lane wait.
-var ErrFull = errors.New("no room for more dead letters: replay or drop some with 'sluice dlq', or raise the limits of dead_letters")
+var ErrFull = errors.New("no space for more dead letters: replay or drop some with 'sluice dlq', or raise the limits of dead_letters")
 
 var errDraining = errors.New("earlier messages with the same ordering key are still being replayed")
 

@@ -45,7 +45,7 @@ func (s *Store) keepHouse(ctx context.Context) {
 		changed := s.changes()
 		err := s.announce(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
-			s.o.Logger.Warn("notices of dead letters have to wait", "err", err)
+			s.o.Logger.Warn("cannot publish the notices of dead letters; retrying", "err", err)
 		}
 		failing = err != nil
 		if again == nil && (!s.sweep() || failing) {

@@ -104,7 +104,7 @@ var (
 func (s Status) Problems() []health.Problem {
 	var found health.List
 	if s.Full {
-		found.Addf(deadLettersFull, "", "there is no room for more dead letters, so a route waits")
+		found.Addf(deadLettersFull, "", "there is no space for more dead letters, so a route waits")
 		if slices.ContainsFunc(s.Upstreams, func(u UpstreamStatus) bool { return u.Retrying > 0 }) {
 			found[0].Fix = "Correct the cause that 'sluice dlq list' gives, and the letters leave by themselves. Until then, raise the limits in dead_letters."
 		}

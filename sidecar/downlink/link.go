@@ -156,7 +156,7 @@ func (l *link) change(parts func()) {
 	case now.state == Online:
 		l.log.Info("downlink is online", "upstream", l.Upstream, "group", l.Group)
 	default:
-		l.log.Warn("downlink does not get on; trying again until it does", "upstream", l.Upstream, "state", now.state, "err", now.err)
+		l.log.Warn("cannot fetch the downlink's messages; retrying", "upstream", l.Upstream, "state", now.state, "err", now.err)
 	}
 }
 

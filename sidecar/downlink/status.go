@@ -47,7 +47,7 @@ var (
 		Fix: "Check the upstream, that the topic or stream exists, and that the user may subscribe to it."}
 	// downlinkBlocked is reported when a downlink's local topic rejects messages, usually because its stream is full.
 	downlinkBlocked = health.Kind{Code: "downlink-blocked", Severity: health.Degraded,
-		Fix: "Make room in the local topic's stream. Messages wait upstream."}
+		Fix: "Consume the local topic, or raise the limit of its stream. Messages wait upstream."}
 )
 
 // Problems returns the problem of a downlink that is not online.

@@ -64,7 +64,7 @@ func Open(o Options) (*Edge, error) {
 	file := statefile.New(o.FS, filepath.Join(o.Dir, "edge.json"), o.Logger, (*state).check)
 	was, _, err := file.LoadOrSetAside(time.Now())
 	if err != nil {
-		return nil, fmt.Errorf("open the edge's ledger: %w", err)
+		return nil, fmt.Errorf("cannot open the record of what was forwarded: %w", err)
 	}
 	if was == nil {
 		was = &state{header: header{ID: newID(o.IDPrefix), Epoch: forward.NewEpoch()}}
@@ -208,6 +208,6 @@ func (e *Edge) Close() {
 	e.table.Saver.Lock()
 	defer e.table.Saver.Unlock()
 	if err := e.file.Settle(e.whole); err != nil {
-		e.o.Logger.Warn("the edge's ledger stays in its journal", "err", err)
+		e.o.Logger.Warn("cannot compact the record of what was forwarded; keeping its journal", "err", err)
 	}
 }

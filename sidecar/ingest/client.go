@@ -128,7 +128,7 @@ func (d *Door) admitUser(r *rules, name string, knows func(password string) bool
 		return nil
 	}
 	return d.deny(protocol.Errorf(protocol.NoPermission,
-		"the %s input wants credentials: it has no user %.64q, or the password is another", d.name, name))
+		"the %s input needs a login, and has no user %.64q with this password", d.name, name))
 }
 
 // WantsCredentials reports whether a client must have a name and a password.

@@ -83,7 +83,7 @@ func (p *Path) Resume(topic, group string, seen Position) (Position, error) {
 // consumers commit to. Offsets only move forward, so a late commit undoes no later one.
 func (p *Path) Commit(topic, group string, at Position) error {
 	if at == nil {
-		return protocol.Errorf(protocol.PullOffsetMoved, "the position is of another spool; connect anew")
+		return protocol.Errorf(protocol.PullOffsetMoved, "the position belongs to another spool; connect again")
 	}
 	end, err := p.End(topic)
 	if err == nil {
@@ -96,9 +96,9 @@ func (p *Path) Commit(topic, group string, at Position) error {
 	for queue, offset := range at {
 		switch {
 		case queue >= len(end) || offset > end[queue]:
-			return protocol.Errorf(protocol.PullOffsetMoved, "queue %d of %s has no offset %d; connect anew", queue, topic, offset)
+			return protocol.Errorf(protocol.PullOffsetMoved, "queue %d of %s has no offset %d; connect again", queue, topic, offset)
 		case table.ResetWaits(topic, group, int32(queue)):
-			return protocol.Errorf(protocol.PullOffsetMoved, "the position of group %s was reset; connect anew", group)
+			return protocol.Errorf(protocol.PullOffsetMoved, "the position of group %s was reset; connect again", group)
 		}
 	}
 	p.committing.Lock()

@@ -15,7 +15,7 @@ const (
 
 // messageCutOff is reported when the link keeps breaking before a large message has passed. The message is tried ever more rarely.
 var messageCutOff = health.Kind{Code: "message-cut-off", Severity: health.Degraded,
-	Fix: "The message stays in the spool. Provide a faster or steadier link, and run 'sluice upstream drain' to try at once. Send such data in smaller parts. " +
+	Fix: "The message waits on disk. Provide a faster or steadier link, and run 'sluice upstream drain' to try at once. Send such data in smaller parts. " +
 		"To let its queue go on without it, make it a dead letter."}
 
 // A cutMessage is a large message during whose upload the link has broken. An attempt takes the link from all other

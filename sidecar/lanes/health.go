@@ -218,7 +218,7 @@ func (s *scheduler) respondsLocked() {
 
 func (s *scheduler) endOutageLocked() {
 	if o := s.outage; o != nil {
-		s.log.Info("upstream takes messages again", "after", time.Since(o.since).Round(time.Millisecond))
+		s.log.Info("forwarding has resumed", "after", time.Since(o.since).Round(time.Millisecond))
 		s.outage, s.onlineSince = nil, time.Now()
 		s.retryNowLocked()
 		s.sender.Load().contact.resumeLocked()
@@ -282,7 +282,7 @@ func (s *scheduler) failedLocked(t *transmission, err error, blocked *forward.Bl
 		return nil
 	}
 	if s.outage == nil {
-		s.log.Warn("upstream does not take messages; trying again until it does", "err", err)
+		s.log.Warn("cannot forward to the upstream; retrying", "err", err)
 		s.outage, s.window = &outage{stepsFrom: t.since, topics: map[string]bool{}}, forward.Window{}
 		s.wakeAllLocked()
 	}

@@ -57,7 +57,7 @@ type page struct {
 func openLedger(file *state.File, c *clock.Clock, log *slog.Logger) *ledger {
 	p, err := state.LoadValue[page](file)
 	if err != nil {
-		log.Error("what was used of the daily budget is not known", "err", err)
+		log.Error("cannot read how much of the daily budget is used", "err", err)
 	}
 	d := &ledger{log: log, clock: c, file: file, choice: p.choice, used: p.Used, covered: maps.Clone(p.Used)}
 	if p.Used == nil {
@@ -158,7 +158,7 @@ func (d *ledger) page() page {
 func (d *ledger) write(p page) bool {
 	if err := d.file.Save(state.JSON(p)); err != nil {
 		d.failed = time.Now()
-		d.log.Warn("the link's profile and its use of the daily budget are not durable", "err", err)
+		d.log.Warn("cannot save the link's profile and its used budget", "err", err)
 		return false
 	}
 	d.mu.Lock()

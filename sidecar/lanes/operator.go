@@ -197,7 +197,7 @@ func (s *Set) Mount(mux *http.ServeMux) {
 				return nil, err
 			}
 			n, err := do(r.Context(), o)
-			s.o.Logger.Info("operator's order", "order", verb, "upstream", o.Upstream, "to", o.To+o.Profile, "messages", n, "err", err)
+			s.o.Logger.Info("an operator has run a command", "order", verb, "upstream", o.Upstream, "to", o.To+o.Profile, "messages", n, "err", err)
 			if errors.Is(err, ErrUnknown) {
 				err = control.Errorf(http.StatusBadRequest, "%v", err)
 			}

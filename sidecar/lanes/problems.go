@@ -17,13 +17,13 @@ var (
 	// upstreamOffline is reported when the last attempt at an upstream, or at one of its topics, has failed. See
 	// docs/troubleshooting.md#an-upstream-is-offline.
 	upstreamOffline = health.Kind{Code: "upstream-offline", Severity: health.Degraded,
-		Fix: "Check the link and the server, or correct the address, credentials, permission or certificate that the error names. Messages wait in the spool."}
+		Fix: "Check the link and the server, or correct the address, credentials, permission or certificate that the error names. Messages wait on disk."}
 	// upstreamStalled is reported when an upstream has acknowledged nothing for the time in `stall_after`.
 	upstreamStalled = health.Kind{Code: "upstream-stalled", Severity: health.Degraded,
-		Fix: "Check the link and the upstream's own status, or the disk if the error names the spool."}
+		Fix: "Check the link and the upstream's own status, or this host's disk if the error names it."}
 	// upstreamFull is reported when the upstream is a broker that is short of space, and accepts no more of a topic.
 	upstreamFull = health.Kind{Code: "upstream-full", Severity: health.Degraded,
-		Fix: "Run 'sluice status' at that broker, which names the route to repair. Messages wait in the spool, and other topics go on."}
+		Fix: "Run 'sluice status' at that broker, which names the route to repair. Messages wait on disk, and other topics go on."}
 	// upstreamQuota is reported when an upstream limits the rate, so that the sidecar slows down.
 	upstreamQuota = health.Kind{Code: "upstream-quota", Severity: health.Notice,
 		Fix: "If the backlog keeps growing, raise the quota at the upstream or forward less."}
@@ -51,7 +51,7 @@ var (
 		Fix: "Send the messages again if you can. To accept the loss, run 'sluice status dismiss' with the upstream's name."}
 	// reportRejected is reported when the core rejects the edge's reports.
 	reportRejected = health.Kind{Code: "edge-report-rejected", Severity: health.Degraded,
-		Fix: "At the core, grant the user pub on Topic:SLUICE_GAPS, or free the id or make room with 'sluice edge forget'. It is retried within 32 minutes."}
+		Fix: "At the core, grant the user pub on Topic:SLUICE_GAPS, or remove the entry that has its id, or retired edges, with 'sluice edge forget'. It is retried within 32 minutes."}
 )
 
 // stateKinds has the states that are problems.
@@ -111,7 +111,7 @@ func (s State) problem(subject, name, why string, reason protocol.Reason) health
 	if s == Offline {
 		remedy := health.Remedy(why)
 		if remedy != "" {
-			p.Fix = remedy + " Messages wait in the spool."
+			p.Fix = remedy + " Messages wait on disk."
 		}
 	}
 	if s == Offline || s == Stalled {

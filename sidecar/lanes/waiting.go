@@ -19,7 +19,7 @@ const maxWaiting = 5
 
 // messageWaiting is reported when an upstream does not accept the first message of a queue. See docs/troubleshooting.md#one-message-blocks-its-queue.
 var messageWaiting = health.Kind{Code: "message-waiting", Severity: health.Degraded,
-	Fix: "Correct the cause at the server. Messages wait in the spool."}
+	Fix: "Correct the cause at the server. Messages wait on disk."}
 
 // Waiting describes the queues of an upstream whose first message has failed, and may be the cause.
 type Waiting struct {

@@ -14,7 +14,7 @@ import (
 
 const firstRetryPause, maxRetryPause = 10 * time.Millisecond, time.Second
 
-var errMemoryWanted = reason{codeBusy, "the spool has no room, and other clients wait for the memory that the message holds"}
+var errMemoryWanted = reason{codeBusy, "the spool is full, and other clients wait for the memory that the message holds"}
 
 // retryState paces the attempts to store a burst that has been blocked. The zero value sets no limit.
 type retryState struct {

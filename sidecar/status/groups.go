@@ -7,7 +7,7 @@ import (
 
 // consumerFailed is reported when a sidecar's local consumer group has failed to consume messages.
 var consumerFailed = health.Kind{Code: "group-dead-letters", Severity: health.Notice,
-	Fix: "Repair the consumer, then run 'sluice group dlq redeliver GROUP' with -n and the address of the RocketMQ input."}
+	Fix: "Repair the consumer, then run 'sluice group dlq redeliver GROUP' with -n and the address of the RocketMQ input. Turn that input on if it is off."}
 
 // groupDeadLetters counts the dead letters of local consumer groups. No upstream is owed them, so a drain ignores them.
 type groupDeadLetters brokerstats.Ranking

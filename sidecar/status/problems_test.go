@@ -68,7 +68,7 @@ func TestReportListsCurrentFaultsBeforeLeftovers(t *testing.T) {
 	want := [][3]string{
 		{"stream-full", "y", "stream y is full and takes no messages"},
 		{"streams-failing", "", "streams: no space"},
-		{"dead-letters-full", "", "there is no room for more dead letters, so a route waits"},
+		{"dead-letters-full", "", "there is no space for more dead letters, so a route waits"},
 		{"upstream-offline", "a", "upstream a is offline: refused"},
 		{"budget-used", "b", "upstream b has used up its daily budget"},
 		{"route-disk-full", "a/t", "the route of t to a is disk-full"},

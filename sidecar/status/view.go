@@ -165,7 +165,11 @@ func (v *View) streams(r *Report) {
 				lost = append(lost, "unknown "+string(cause))
 			}
 		}
-		rows = append(rows, []any{s.Name, share(s.Bytes, s.MaxBytes), s.WhenFull, s.Accepted, s.Rejected, cmp.Or(strings.Join(lost, ", "), "0")})
+		holds := share(s.Bytes, s.MaxBytes)
+		if s.Unlimited {
+			holds = Size(s.Bytes)
+		}
+		rows = append(rows, []any{s.Name, holds, s.WhenFull, s.Accepted, s.Rejected, cmp.Or(strings.Join(lost, ", "), "0")})
 	}
 	v.table("STREAM,HOLDS,WHEN FULL,ACCEPTED,REJECTED,DROPPED", rows)
 }

@@ -63,7 +63,7 @@ func (t *Table) giveUpOrSuspend(c cut, cause Cause, ttl time.Duration) error {
 		return err
 	}
 	if len(t.ledger.read().waiting()) > known { // once, not for as long as the gap grows
-		t.log.Warn("messages are given up; 'sluice gaps' says which", "stream", gaps[0].Stream, "cause", cause)
+		t.log.Warn("dropped messages; 'sluice gaps' lists them", "stream", gaps[0].Stream, "cause", cause)
 	}
 	for a, to := range c {
 		t.passFloor(a.queue, to)

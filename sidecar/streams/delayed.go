@@ -29,7 +29,7 @@ func (t *Table) checkDelayedLocked(b *spool.Batch, s *broker.Send) error {
 		return stream.refusalLocked(more)
 	case !p.fits(more.plus(amount{waiting.Messages, waiting.Bytes})), more.bytes+waiting.Bytes > t.storeBytes: // they are not compressed
 		return protocol.Errorf(protocol.ServiceNotAvailable,
-			"service not available now. stream %s is full with %d delayed messages of about %d bytes; there will be room when they are due",
+			"service not available now. stream %s is full with %d delayed messages of about %d bytes; sends resume when they are due",
 			p.Name, waiting.Messages, waiting.Bytes)
 	}
 	return nil

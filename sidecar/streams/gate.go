@@ -17,7 +17,7 @@ import (
 const storePause = 50 * time.Millisecond
 
 // errNoRoom is the outcome of a send that its stream did not take, until it is decided what follows.
-var errNoRoom = errors.New("no room in the stream")
+var errNoRoom = errors.New("the stream is full")
 
 // Append implements broker.Gate. Sends that find room go into the log with one write, and allocate
 // nothing. One that waits keeps those behind it waiting: they stay in order.

@@ -36,7 +36,7 @@ func (t *Table) Run(ctx context.Context) error {
 	defer t.work.Unlock()
 	t.creditArrivals()
 	if err := errors.Join(t.ledger.flush(), t.timeline.save()); err != nil {
-		t.log.Warn("the state of streams is as it was saved last", "err", err)
+		t.log.Warn("cannot save the state of the streams; a restart uses the last saved one", "err", err)
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func (t *Table) round() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err != nil && t.trouble == nil {
-		t.log.Error("streams cannot be kept as their policies say; trying on", "err", err)
+		t.log.Error("cannot enforce the streams' limits; retrying", "err", err)
 	}
 	t.trouble = err
 	next := cmp.Or(skipsDue, time.Hour)

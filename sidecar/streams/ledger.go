@@ -47,7 +47,7 @@ func (l *ledger) write(change func(*book)) error {
 		}
 	}
 	if l.unsaved = err != nil; l.unsaved { // the file may have either version
-		return fmt.Errorf("write the ledger of gaps: %w", err)
+		return fmt.Errorf("cannot save the list of gaps: %w", err)
 	}
 	l.book.Store(b)
 	return nil

@@ -35,7 +35,7 @@ func (t *Table) runPublisher(ctx context.Context, waiting wake.Signal) {
 			if t.publishable(time.Since(since)) {
 				err := t.publish(ctx)
 				if err != nil && !failing && ctx.Err() == nil {
-					t.log.Warn("gap records wait in the ledger; trying on", "err", err)
+					t.log.Warn("cannot publish gap records; retrying", "err", err)
 				}
 				if failing = err != nil; !failing {
 					pause, since = publishEvery, time.Now()

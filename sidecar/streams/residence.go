@@ -40,7 +40,7 @@ func openResidence(f *state.File, sp *spool.Spool, log *slog.Logger) (*residence
 		err = r.save()
 	}
 	if err != nil {
-		log.Error("residence times are not saved", "err", err)
+		log.Error("cannot save the ages of the streams' messages", "err", err)
 	}
 	return r, nil
 }

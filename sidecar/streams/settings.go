@@ -109,6 +109,6 @@ func (t *Table) Apply(s Settings) {
 		}
 	}
 	if err = cmp.Or(err, t.rearrange(slices.Clone(s.Policies), draining)); err != nil {
-		t.log.Error("the streams are changed, and what was to be given up stays", "err", err)
+		t.log.Error("changed the streams, but cannot drop the discarded messages", "err", err)
 	}
 }

@@ -25,6 +25,7 @@ type StreamStatus struct {
 	Ack         protocol.Level `json:"ack"`
 	WhenFull    Overflow       `json:"when_full"`
 	MaxBytes    int64          `json:"max_bytes"`
+	Unlimited   bool           `json:"unlimited,omitempty"` // it has no max_bytes, and MaxBytes estimates what the store can hold
 	MaxMessages int64          `json:"max_messages,omitempty"`
 	Draining    bool           `json:"draining,omitempty"` // not configured any more
 
@@ -70,7 +71,7 @@ func (t *Table) Status() Status {
 		}
 		status.Streams = append(status.Streams, StreamStatus{
 			Name: p.Name, Ack: cmp.Or(p.Ack, new(broker.Send).UsualLevel(t.spool)), WhenFull: p.WhenFull,
-			MaxBytes: t.shownLimit(p), MaxMessages: p.MaxMessages, Draining: i >= len(l.policies),
+			MaxBytes: t.shownLimit(p), Unlimited: p.MaxBytes == deletion.Unlimited, MaxMessages: p.MaxMessages, Draining: i >= len(l.policies),
 			Messages: s.held.messages, Bytes: s.held.bytes, Estimated: estimated[s], Oldest: s.oldest.Apparent,
 			Full:     s.refusing || !s.takesLocked(amount{1, 1}),
 			Accepted: s.accepted.messages, AcceptedBytes: s.accepted.bytes, Rejected: s.rejected, Unconfirmed: s.unconfirmed,
@@ -91,7 +92,7 @@ func (t *Table) shownLimit(p *Policy) int64 {
 var (
 	// streamFull is reported when a stream's backlog has reached one of its limits.
 	streamFull = health.Kind{Code: "stream-full", Severity: health.Degraded,
-		Fix: "Repair the upstream or run the group in retain_for; or reload with a higher limit or when_full: drop-oldest."}
+		Fix: "Repair the upstream, or start the consumer group that retain_for names. Otherwise reload with a higher limit, or with when_full: drop-oldest."}
 	// streamsFailing is reported when the sidecar cannot enforce its streams' limits, or write gap records.
 	streamsFailing = health.Kind{Code: "streams-failing", Severity: health.Degraded,
 		Fix: "Free or repair the disk. Limits are not enforced until then."}

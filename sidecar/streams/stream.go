@@ -65,7 +65,7 @@ func (s *Stream) refusalLocked(more amount) error {
 		limit = fmt.Sprintf("the oldest has waited longer than max_age, %v", p.MaxAge)
 	}
 	return protocol.Errorf(protocol.ServiceNotAvailable,
-		"service not available now. stream %s is full with %d messages of %d bytes (%s); there will be room when they have been delivered",
+		"service not available now. stream %s is full with %d messages of %d bytes (%s); sends resume when they have been delivered",
 		p.Name, s.held.messages, s.held.bytes, limit)
 }
 

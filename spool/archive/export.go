@@ -59,7 +59,7 @@ var (
 	ErrHalf = errors.New("a half-written export is there; go on with it (--resume) or remove it")
 	// ErrOther tells that a half-written export is not of this store, or not of
 	// what is asked for.
-	ErrOther = errors.New("the half-written export is another one; remove it to begin anew")
+	ErrOther = errors.New("the unfinished file belongs to another export; remove it to start again")
 )
 
 // Export saves messages of a stopped store in one file. It is on disk when

@@ -67,7 +67,7 @@ func Open(o Options) (*Index, error) {
 			aside = x.readHead(f)
 		}
 		if aside != nil {
-			o.Logger.Error("index file set aside, its entries are made anew", "file", f.path, "err", aside)
+			o.Logger.Error("cannot use an index file; moving it to quarantine and rebuilding its entries", "file", f.path, "err", aside)
 			if err := o.SetAside(f.path); err != nil {
 				return nil, err
 			}

@@ -17,7 +17,7 @@ import (
 func (c *checker) queues(ctx context.Context) error {
 	queues, err := c.s.Queues()
 	if errors.Is(err, pack.ErrDamaged) {
-		c.report("queues", "%v; the next start makes them anew from the log", err)
+		c.report("queues", "%v; the next start rebuilds them from the log", err)
 		c.noQueues = true
 		return nil
 	}

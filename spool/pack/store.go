@@ -156,7 +156,7 @@ func (s *Store) reserve(chunks int) error {
 			n = s.space.hollow[last]
 		}
 		if _, err := s.units.WriteAt(make([]byte, chunkBytes), int64(n)*chunkBytes); err != nil {
-			return fmt.Errorf("make room in %s: %w", s.path(unitsFile), err)
+			return fmt.Errorf("cannot extend %s: %w", s.path(unitsFile), err)
 		}
 		if n == len(s.space.chunks) {
 			s.space.chunks = append(s.space.chunks, chunk{at: -1})

@@ -57,7 +57,7 @@ var (
 
 // rewritingDelayed is in the problem of a store that rejects sends at its size limit until it has rewritten the delayed
 // messages of its oldest segment. The small stores of the soak need no fault for that.
-const rewritingDelayed = "delayed messages in it are being stored anew"
+const rewritingDelayed = "delayed messages in it are being copied"
 
 // replacedCode is the problem of a wiped edge whose host the core has recognized.
 const replacedCode = "store-replaced"

@@ -56,7 +56,7 @@ func (c *Cleanup) UnusedTopics(ctx context.Context, _ *remoting.Conn, _ *protoco
 		if err != nil {
 			return nil, err
 		}
-		c.log.Info("messages deleted that no topic has", "topic", name)
+		c.log.Info("deleted messages that belong to no topic", "topic", name)
 	}
 	return handler.Success(), nil
 }

@@ -125,7 +125,7 @@ func (r *Relay) ConsumerStatus(ctx context.Context, _ *remoting.Conn, _ *protoco
 				err = s.add(m.ClientID, response)
 			}
 			if err != nil {
-				r.log.Info("a consumer does not tell its offsets", "group", h.Group, "client", m.ClientID, "err", err)
+				r.log.Info("cannot get a consumer's offsets", "group", h.Group, "client", m.ClientID, "err", err)
 			}
 			return nil
 		})

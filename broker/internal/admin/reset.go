@@ -158,7 +158,7 @@ func (r *Reset) resetOnConsumers(h *protocol.ResetOffsetRequest, targets map[int
 	push := protocol.NewRequest(protocol.ResetConsumerClientOffset, &protocol.ResetOffsetRequest{Group: h.Group, Topic: h.Topic, Timestamp: h.Timestamp}, body)
 	for _, m := range members {
 		if err := m.Conn.OneWay(push); err != nil {
-			r.log.Warn("a consumer is not told of its new offsets", "group", h.Group, "client", m.ClientID, "err", err)
+			r.log.Warn("cannot send a consumer its new offsets", "group", h.Group, "client", m.ClientID, "err", err)
 		}
 	}
 	return nil

@@ -308,7 +308,7 @@ func (r *Registrar) maintain(ctx context.Context, server string) error {
 		if err != nil && ctx.Err() == nil {
 			pause, changed = retry.Next(), nil
 			if !failing {
-				r.log.Warn("cannot register with the name server; trying on", "namesrv", server, "err", err)
+				r.log.Warn("cannot register with the name server; retrying", "namesrv", server, "err", err)
 			}
 		} else if failing && err == nil {
 			retry.Reset()

@@ -92,6 +92,23 @@ func Masters(ctx context.Context, c *client.Client, cluster string) (addresses [
 	return addresses, err
 }
 
+// MasterAddress returns the address of the master with a broker name. It returns an address unchanged.
+func MasterAddress(ctx context.Context, c *client.Client, broker string) (string, error) {
+	if strings.Contains(broker, ":") {
+		return broker, nil
+	}
+	brokers, err := registeredBrokers(ctx, c, "")
+	if err != nil {
+		return "", err
+	}
+	for _, b := range brokers {
+		if address, ok := b.BrokerAddrs[masterID]; ok && b.BrokerName == broker {
+			return address, nil
+		}
+	}
+	return "", fmt.Errorf("no master has the broker name %q; see 'sluice cluster list'", broker)
+}
+
 // registeredBrokers returns the broker names of one cluster, or of all, in order. It returns at least one.
 func registeredBrokers(ctx context.Context, c *client.Client, cluster string) ([]protocol.BrokerData, error) {
 	info, err := admin.Cluster(ctx, c)

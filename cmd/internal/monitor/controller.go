@@ -17,12 +17,12 @@ var (
 		Fix: "Start a majority of the voters and check their links. 'sluice controller status' shows each."}
 	// controllerMembership is reported when a controller cannot take part in elections.
 	controllerMembership = health.Kind{Code: "controller-membership", Severity: health.Degraded,
-		Fix: "Follow the advice in the text. 'sluice controller status' shows each voter."}
+		Fix: "Do what the status says. 'sluice controller status' shows each voter."}
 	// voterUnreachable is reported when another controller does not respond.
 	voterUnreachable = health.Kind{Code: "voter-unreachable", Severity: health.Degraded, Fix: "Start it before a second one fails."}
 	// groupWithoutMaster is reported when a replica group has no master.
 	groupWithoutMaster = health.Kind{Code: "group-without-master", Severity: health.Degraded,
-		Fix: "Start the replicas that the text names. 'sluice replica promote --force' elects another, without the messages that it lacks."}
+		Fix: "Start the replicas that the status names. 'sluice replica promote --force' elects another, without the messages that it lacks."}
 )
 
 // ControllerProblems returns the problems in a controller's view. A group whose replicas are all down does not

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
@@ -35,7 +36,15 @@ func (n *Node) configProblems() []health.Problem {
 	return append(health.List{p}, n.secretProblems()...)
 }
 
+// secretPadded is reported when a password or token starts or ends with white space, a common cause of a rejected login.
+var secretPadded = health.Kind{Code: "secret-padded", Severity: health.Notice,
+	Fix: "If a login with this secret is rejected, remove the white space from its file. No restart is needed."}
+
 func (n *Node) secretProblems() (found health.List) {
+	for _, note := range n.Config().PaddedSecrets() {
+		statement, _, _ := strings.Cut(note, "; ")
+		found.Addf(secretPadded, "secrets", "%s", statement)
+	}
 	if err := n.reloader.SecretsError(); err != nil {
 		found.Addf(health.ConfigNotInForce, "secrets", "a secret cannot be loaded again, so the next start would fail: %v", err)
 	}

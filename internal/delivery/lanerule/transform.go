@@ -57,7 +57,7 @@ func (t *Transform) takeOff(name string) error {
 	case name == "":
 		return errors.New("a property needs a name")
 	case name == message.PropertyUniqueKey || strings.HasPrefix(name, "SLUICE_"):
-		return fmt.Errorf("%s must stay as it is: doubles and loops are recognised by it", name)
+		return fmt.Errorf("%s must stay as it is: Sluice recognizes duplicates and loops by it", name)
 	case t.without[name]:
 		return fmt.Errorf("%s is named twice", name)
 	}

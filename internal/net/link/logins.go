@@ -51,6 +51,9 @@ func (e *pausedError) Error() string {
 
 func (e *pausedError) Unwrap() error { return e.cause }
 
+// IsPaused reports whether a dial has only repeated the error of an earlier, rejected login.
+func IsPaused(err error) bool { return errors.As(err, new(*pausedError)) }
+
 func (s *logins) admit(address string) error {
 	switch {
 	case s.retryAt.IsZero():
@@ -82,7 +85,7 @@ func (l *Link) Accepted(address string) {
 // Rejected records that a new connection to address has failed on credentials or certificates. Connections that are
 // open stay, because they may still work. A cause that Dial has returned is ignored.
 func (l *Link) Rejected(address string, cause error) {
-	if _, repeated := errors.AsType[*pausedError](cause); repeated {
+	if IsPaused(cause) {
 		return
 	}
 	l.mu.Lock()

@@ -19,12 +19,16 @@ func newPhrase(plain, remedy string, patterns ...string) phrase {
 }
 
 const (
-	checkLink      = "Check the link, the server and its address."
-	checkName      = "Check the name in the address, this host's DNS and the link."
-	checkAuthority = "Check that the address leads to the right server, and name a private authority in tls.ca."
-	checkClock     = "Check this host's clock, or renew the server's certificate."
-	checkLogin     = "Correct the upstream's user and password, token or credentials, or the user at the server."
-	createTopic    = "Create the topic at the upstream."
+	checkLink       = "Check the link, the server and its address."
+	checkName       = "Check the name in the address, this host's DNS and the link."
+	checkAuthority  = "Check that the address leads to the right server, and name a private authority in tls.ca."
+	checkClock      = "Check this host's clock, or renew the server's certificate."
+	checkLogin      = "Correct the upstream's user and password, token or credentials, or the user at the server."
+	checkHostName   = "Dial a name that the server's certificate lists, or give the server a certificate for this name."
+	giveCertificate = "Set the upstream's tls.cert and tls.key to a certificate that the server trusts."
+	checkPort       = "Check the port in the address, and whether the server has TLS turned on."
+	admitEdge       = "The core has to let this edge in; see join-needed."
+	createTopic     = "Create the topic at the upstream."
 )
 
 var phrases = []phrase{
@@ -38,14 +42,15 @@ var phrases = []phrase{
 
 	newPhrase("the certificate of PEER is from an authority that this host does not trust", checkAuthority, `certificate signed by unknown authority.*`),
 	newPhrase("the certificate of PEER has expired or is not yet valid", checkClock, `certificate has expired or is not yet valid`),
-	newPhrase("the certificate of PEER is for another name", "", `certificate is valid for .*`, `certificate is not valid for any names.*`,
+	newPhrase("the certificate of PEER is for another name", checkHostName, `certificate is valid for .*`, `certificate is not valid for any names.*`,
 		`cannot validate certificate for .*`),
-	newPhrase("PEER wants a client certificate that it trusts", "", `(bad|expired|unknown) certificate( authority)?`, `certificate required`),
-	newPhrase("PEER does not speak TLS", "", `first record does not look like a TLS handshake`),
+	newPhrase("PEER wants a client certificate that it trusts", giveCertificate, `(bad|expired|unknown) certificate( authority)?`, `certificate required`),
+	newPhrase("PEER does not speak TLS", checkPort, `first record does not look like a TLS handshake`),
 
 	newPhrase("PEER rejects the login", checkLogin, `the signature does not fit`, `(?i:authorization violation)`, `bad user name or password.*`,
 		`SASL_AUTHENTICATION_FAILED`, `\S+ responds with 401 Unauthorized`, `the server rejects the connection: not authorized.*`,
 		`password authentication failed for user .*`),
+	newPhrase("the core refuses this edge", admitEdge, `revoked`, `cloned`, `join denied`),
 	newPhrase("$1", "", `(\S+ responds with \d{3} [A-Za-z ]+)`), // the body is a detail, whatever errors it quotes
 	newPhrase("the topic does not exist there", createTopic, `TOPIC_NOT_EXIST`),
 

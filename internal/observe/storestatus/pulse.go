@@ -19,7 +19,7 @@ const (
 var (
 	// storeFull is reported when the disk or `store.max_bytes` leaves no space for a message.
 	storeFull = health.Kind{Code: "store-full", Severity: health.Refusing,
-		Fix: "Free disk space or let the backlog drain. If the disk has room, raise store.max_bytes. Never delete files of the store."}
+		Fix: "Free space on the disk, or let the backlog drain. Never delete files of the store."}
 	// storeUnwritable is reported when the disk is read-only or returns errors.
 	storeUnwritable = health.Kind{Code: "store-unwritable", Severity: health.Refusing,
 		Fix: "Check the disk and its mount with dmesg. Sends resume when a test write succeeds."}
@@ -105,6 +105,10 @@ func (p *pulse) note(st spool.Stats) {
 // refusal returns the problem of a spool that accepts no messages, if any.
 func refusal(st spool.Stats) (found health.List) {
 	switch err := st.Refusing; {
+	case errors.Is(err, spool.ErrMaxBytes):
+		kind := storeFull
+		kind.Fix = "Let the backlog drain, or raise store.max_bytes and restart. Never delete files of the store."
+		found.Addf(kind, "", "%v", err)
 	case errors.Is(err, spool.ErrFull):
 		found.Addf(storeFull, "", "%v", err)
 	case errors.Is(err, spool.ErrSuspended):
@@ -122,5 +126,5 @@ func refusal(st spool.Stats) (found health.List) {
 }
 
 func busyError(st spool.Stats) error {
-	return fmt.Errorf("the spool's disk has not answered for %s", st.Busy.Round(time.Second))
+	return fmt.Errorf("the store's disk has not responded for %s", st.Busy.Round(time.Second))
 }

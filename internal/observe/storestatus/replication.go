@@ -27,7 +27,7 @@ var (
 	slaveBehind = health.Kind{Code: "slave-behind", Severity: health.Degraded, Fix: "If the lag does not shrink, check the slave's disk and link."}
 	// replicationAtRisk is reported when the replica group works, but may not survive a further failure.
 	replicationAtRisk = health.Kind{Code: "replication-at-risk", Severity: health.Degraded,
-		Fix: "Start the replica or controller, or correct the setting, that the text names."}
+		Fix: "Start the missing replica or controller, or correct the setting that the status names."}
 	// settingsDiffer is reported when configuration keys, or the contents of secret files, differ between the replicas.
 	settingsDiffer = health.Kind{Code: "settings-differ", Severity: health.Degraded,
 		Fix: "Give the keys the same values on all replicas, and reload or restart."}

@@ -33,7 +33,7 @@ func (c *call) identify() (identity, error) {
 		id.password = provenPassword(c.o.Engine.Passwords(user), c.header("x-mq-date-time"), signature)
 	}
 	if id.password == "" && c.o.Budget.Logins().Required() {
-		err := failf(rmqv2.Code_UNAUTHORIZED, "requests must be signed here, and the signature does not fit: there is no user %.64q, or the secret key is another", user)
+		err := failf(rmqv2.Code_UNAUTHORIZED, "requests must be signed here, and the signature does not fit: there is no user %.64q with this password", user)
 		c.rejections.Do(func() { c.o.Logger.Warn("request refused", "from", id.host, "reason", err) })
 		return id, err
 	}

@@ -197,7 +197,7 @@ func (f *File) setAside(suffixes []string) error {
 	mark := fmt.Sprintf(".damaged-%d", f.Now().UnixMilli())
 	for _, suffix := range suffixes {
 		if err := IgnoreMissing(f.fs.Rename(f.Path()+suffix, f.Path()+suffix+mark)); err != nil {
-			return fmt.Errorf("cannot set aside a damaged file: %w", err)
+			return fmt.Errorf("cannot rename a damaged file: %w", err)
 		}
 	}
 	return IgnoreMissing(f.fs.SyncDir(filepath.Dir(f.Path())))

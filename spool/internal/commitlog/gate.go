@@ -14,6 +14,7 @@ import (
 // Errors of an append. Package spool exports and documents them.
 var (
 	ErrFull     = errors.New("spool full")
+	ErrMaxBytes = fmt.Errorf("%w", ErrFull)
 	ErrDisk     = errors.New("disk refuses writes")
 	ErrBroken   = errors.New("spool broken")
 	ErrStalled  = errors.New("disk stalled")
@@ -73,9 +74,9 @@ func (g *Gate) swap(rank int, err error) (previous error) {
 func (g *Gate) Report(rank int, err error) {
 	switch previous := g.swap(rank, err); {
 	case previous == nil && err != nil:
-		g.Logger.Warn("no more messages are taken", "err", err)
+		g.Logger.Warn("cannot store messages; rejecting sends", "err", err)
 	case previous != nil && err == nil:
-		g.Logger.Info("messages are taken again", "was", previous)
+		g.Logger.Info("accepting sends again", "was", previous)
 	}
 }
 

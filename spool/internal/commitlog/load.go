@@ -165,7 +165,7 @@ func (ld *loader) loadRetained(saved checkpoint.Extent) (err error) {
 		if f.To <= end {
 			continue
 		}
-		ld.log.logger.Error("held records do not fit the log, moved to quarantine", "file", f.Name())
+		ld.log.logger.Error("retained records do not match the log; moving them to quarantine", "file", f.Name())
 		ld.log.dir.RecordLoss(storedir.Loss{From: f.From, To: f.To, Cause: "held records do not fit the log"})
 		if err := ld.log.dir.Quarantine(filepath.Join(held.Dir, f.Name())); err != nil {
 			return err

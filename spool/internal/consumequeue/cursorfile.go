@@ -215,7 +215,7 @@ func (set *CursorSet) restore(p positions.Position) (rewound bool) {
 		at, rewound = q.Min(), true
 	}
 	if end := q.target.Tail().Next; at > end { // includes messages that are stored but not dispatched yet
-		set.store.logger.Error("cursor beyond its queue set back", "cursor", p.Name, "topic", p.Topic, "queue", p.Queue, "from", at, "to", end)
+		set.store.logger.Error("a cursor is beyond the end of its queue; moving it back", "cursor", p.Name, "topic", p.Topic, "queue", p.Queue, "from", at, "to", end)
 		at, rewound = end, true
 	}
 	if first := q.Min(); at < first && !set.store.o.CursorsStay {

@@ -157,7 +157,7 @@ func (m *Manager) freeOldest(d disk) {
 	}
 }
 
-var errNoSpaceForCopy = fmt.Errorf("%w: the disk has no room for a copy", commitlog.ErrFull)
+var errNoSpaceForCopy = fmt.Errorf("%w: the disk has no space for a copy", commitlog.ErrFull)
 
 // freeSpaceForCopy frees what it can for a file of retained records, and fails if that is not enough.
 // The copy may use the reserve, because it frees more than it takes.

@@ -22,7 +22,7 @@ func (m *Manager) fullError(why string) error {
 	if m.o.Compress && !m.mayCompress() {
 		why += "; the backlog is compressed only once all replicas are upgraded and have compress_backlog"
 	}
-	return fmt.Errorf("%w: limit of %d bytes reached for %s (%d used) and %s", commitlog.ErrFull,
+	return fmt.Errorf("%w: limit of %d bytes reached for %s (%d used) and %s", commitlog.ErrMaxBytes,
 		m.maxBytes(), m.dir.Path(commitlog.DirName), m.Bytes(), why)
 }
 

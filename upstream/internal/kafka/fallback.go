@@ -14,7 +14,7 @@ import (
 
 // atLeastOnce is reported when a Kafka cluster refuses transactions or idempotent producers, so that messages can repeat. See docs/upstreams/kafka.md.
 var atLeastOnce = health.Kind{Code: "upstream-at-least-once", Severity: health.Notice,
-	Fix: "See docs/upstreams/kafka.md for what Kafka must allow; it is tried again every few minutes. To do without transactions, set transactions: false."}
+	Fix: "Grant the rights that docs/upstreams/kafka.md lists. Sluice tries again every few minutes. To do without transactions, set transactions: false."}
 
 // coordinatorTime is how long a new cluster may take to create its transaction log, after the first timeout.
 const coordinatorTime = 30 * time.Second

@@ -111,7 +111,9 @@ func (p *pool) logInAt(ctx context.Context, c *conn, host pgtarget.Host) error {
 		c.address = sockets.UnixPrefix + c.address
 	}
 	socket, err := p.link.Connect(limited, c.address, nil, c.meter)
-	if err != nil {
+	if link.IsPaused(err) { // it names the server already
+		return err
+	} else if err != nil {
 		return fmt.Errorf("cannot connect to PostgreSQL at %s: %w", c.address, err)
 	}
 	if err := p.adopt(c, socket); err != nil {

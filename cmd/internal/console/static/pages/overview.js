@@ -84,7 +84,7 @@ const inputs = (rows) => table(rows, [
 
 const streams = (rows) => table(rows, [
   column("Stream", (s) => [s.name, s.full && [" ", badge("full")]]),
-  numberColumn("Holds", (s) => usage(s.bytes, s.max_bytes)),
+  numberColumn("Holds", (s) => usage(s.bytes, s.unlimited ? 0 : s.max_bytes)),
   column("When full", (s) => s.when_full),
   numberColumn("Rejected", (s) => count(s.rejected)),
   numberColumn("Dropped", (s) => count(sum(Object.values(s.lost ?? {}).map((loss) => loss.messages - (loss.arrived ?? 0))))),
