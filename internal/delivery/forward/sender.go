@@ -107,6 +107,7 @@ type Features struct {
 
 // BacklogRate is the messages per second by which a paced backlog shrinks. It leaves a subscriber that takes 500
 // room for live traffic.
+// By default mosquitto queues 1,000 messages for a subscriber (max_queued_messages), and drops further ones without telling the sender.
 const BacklogRate = 300
 
 // QueuesOf is Queues, or 0 for an upstream without queues.

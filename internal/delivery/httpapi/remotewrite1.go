@@ -7,6 +7,8 @@ import (
 )
 
 // remoteWrite1 is Prometheus's remote write 1.0. Any 2xx confirms it, and a sender must ignore the body.
+// Without a window for late samples, Prometheus drops a sample that is older than another of its series in the same request, and
+// returns no error. A joined request can therefore lose a sample that would have been refused in a request of its own.
 var remoteWrite1 = &API{
 	Ordered:     true,
 	recognizes:  func(r *Request) bool { return isProtobuf(r.Header) && r.encoding() == "snappy" },

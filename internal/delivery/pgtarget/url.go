@@ -225,6 +225,8 @@ func (u *URL) set(name, value string) (err error) {
 	return err
 }
 
+// parseSSLMode returns the Encryption for a value of sslmode. Unlike in libpq, require and verify-ca verify both the certificate
+// and the host name, as verify-full does.
 func parseSSLMode(mode string) (Encryption, error) {
 	switch mode {
 	case "disable":

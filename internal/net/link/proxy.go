@@ -30,6 +30,7 @@ type proxy struct {
 }
 
 // proxyFrom returns nil if the environment names no proxy.
+// The proxy applies to every kind of upstream, with or without TLS. HTTP_PROXY has no effect.
 func proxyFrom(getenv func(string) string) *proxy {
 	for _, variable := range [...]string{"https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"} {
 		if value := strings.TrimSpace(getenv(variable)); value != "" {
@@ -63,6 +64,7 @@ func (p *proxy) parse(value string) error {
 }
 
 // appliesTo reports whether connections to address pass the proxy, which may be nil.
+// Names are not resolved for NO_PROXY, so an exception for a name server does not cover the addresses that its brokers advertise.
 func (p *proxy) appliesTo(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if _, unix := sockets.UnixPath(address); p == nil || unix || err != nil || namesThisHost(host) {

@@ -81,6 +81,8 @@ func (c *consumer) createDurable(ctx context.Context, js jetstream.JetStream) (j
 
 // updateDurable sets the filter and removes the settings that can lose data. If the user may not
 // update the consumer, it returns nats.ErrPermissionViolation and the session continues.
+// With max_deliver, the server stops delivering a message after that many attempts, even if all were lost on the link.
+// With headers_only, it leaves out the body.
 func (c *consumer) updateDurable(ctx context.Context, js jetstream.JetStream, config jetstream.ConsumerConfig) (jetstream.Consumer, error) {
 	config.FilterSubject, config.FilterSubjects, config.MaxDeliver, config.HeadersOnly = c.From, nil, -1, false
 	return deniable(ctx, c, c.Stream+"."+c.Group, func(ctx context.Context) (jetstream.Consumer, error) {

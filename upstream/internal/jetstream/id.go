@@ -57,6 +57,8 @@ func (s *idScope) allowsBare(m *message.Message) bool {
 }
 
 // appendQualified appends "KEY-HASH", or "HASH-HASH" for a key that is too long or not fit for a header.
+// The hash has no offset. If one copy of the spool stores the same message twice, with the same key, both records get the
+// same id, and the stream drops the second within its duplicate window.
 func (s *idScope) appendQualified(dst, key []byte, m *message.Message) []byte {
 	var d xxhash.Digest
 	d.ResetWithSeed(s.hash)

@@ -198,6 +198,7 @@ func (r *request) stamp() stamp {
 	if r.d.uncompressed.Load() {
 		s.compression = forward.Uncompressed
 	} else if s.compression == forward.Auto {
+		// Kafka's consumers decompress a batch themselves, so unlike at Apache RocketMQ or JetStream they see no difference.
 		s.compression = forward.Zstd
 	}
 	return s

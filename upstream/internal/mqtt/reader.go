@@ -114,6 +114,7 @@ func (c *connection) acknowledgeLocked(kind byte, id uint16, r reason) {
 		c.answeredLocked(i == 0 && kind != packets.PUBREC)
 	}
 	f := &c.flights[i]
+	// A server need not give this reason. MQTT 3.1.1 has none, and mosquitto 2.0 gives it only at QoS 1.
 	f.dropped = f.dropped || r.code == codeNoSubscribers && !f.retain
 	switch {
 	case r.code >= codeFailure && f.released:

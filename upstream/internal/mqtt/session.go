@@ -93,6 +93,7 @@ func (c *connection) releaseAll(ctx context.Context) error {
 
 // subscribe makes sure that the server has granted a downlink's filter on this connection. It asks even if the session is
 // present, since the server may have gone back to a saved state, or its rules may have changed.
+// A grant does not prove the right to read: with an acl_file, mosquitto grants every filter and withholds the denied messages.
 func (s *session) subscribe(ctx context.Context, l fetch.Downlink) error {
 	if err := s.subscribing.LockContext(ctx); err != nil {
 		return err

@@ -93,6 +93,7 @@ func (c *columnArrays) commands(sql string) (list []command) {
 }
 
 // A jsonArray is the parameter of Options.Statement. It has an object for each row, without the members that are NULL.
+// Messages are only ever parameters, so their content cannot become SQL text.
 type jsonArray struct{ text []byte }
 
 func (a *jsonArray) add(r *row) {

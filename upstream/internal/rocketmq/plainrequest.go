@@ -119,6 +119,8 @@ func (r *plainRequest) appendEntry(m message.Message, wait string, compress bool
 }
 
 // compress compresses the body of m as RocketMQ's clients do, and reports whether it did.
+// Apache's broker passes the compressed body on to consumers. Old clients and rocketmq-client-go may support neither zstd nor LZ4,
+// so forward.Auto leaves these bodies uncompressed.
 func (r *plainRequest) compress(m *message.Message, c forward.Compression) bool {
 	if m.SysFlag&message.Compressed != 0 || c.Shrink(&r.compressed, m.Body) == nil {
 		return false

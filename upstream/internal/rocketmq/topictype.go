@@ -17,6 +17,7 @@ const (
 
 // typeMarkers has the property that gives a batch request each type. A broker behind a proxy
 // neither acts on these values nor copies them to the messages of the batch.
+// The proxy's check therefore does not keep a message without an ordering key out of a FIFO topic.
 var typeMarkers = map[topicType]struct{ name, value string }{
 	typeNormal:      {},
 	typeFIFO:        {message.PropertyShardingKey, "batch"},
