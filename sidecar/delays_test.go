@@ -271,7 +271,8 @@ func TestLevelsOfTheSidecarApplyToStoredLevels(t *testing.T) {
 	})
 }
 
-// docs/reference/messages.md#delays states this overcount.
+// A delayed message that is forwarded early leaves a copy for local consumers, which enters the queue when it is due.
+// A gap that covers the copy counts it, although the upstream has the message. This overcount is accepted.
 func TestGapCountsALocalCopy(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {

@@ -12,7 +12,9 @@
 // go is stored anew at the log's end (roll.go).
 //
 // A sidecar forwards some delayed messages at once and keeps a copy for its local consumers
-// (edge.go). docs/reference/messages.md#delays describes that.
+// (edge.go). It does so if all upstreams of the topic have a timer, which then delivers the message
+// on time even if the edge is offline. The copy enters the topic when it is due and is never
+// forwarded, but the counts of a backlog or a gap can include it.
 //
 // Nothing is delivered early: due times are wall-clock times, and the wall clock is asked
 // before each delivery, whatever woke it. A duration keeps its length when that clock is set (steps.go).

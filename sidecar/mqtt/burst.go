@@ -101,6 +101,7 @@ func (c *connection) screenPublish(a *arrival, retaining *int) {
 
 // fatal reports whether closing the connection is the only true response. MQTT 3 cannot reject a
 // message, no version can report an unknown outcome, and a client of a suspended replica must try the other one.
+// A mosquitto bridge with MQTT 3 resends a rejected message after each reconnect, so one without a mapping blocks the bridge.
 func (a *arrival) fatal(v version) bool {
 	switch {
 	case a.err == nil || temporary(a.err):

@@ -67,6 +67,7 @@ func (d *Door) markFor(topic string) string {
 }
 
 // feedStart returns where a feed begins: at the position that was saved with the sessions, and else at the end of its topic.
+// Positions are saved only while there is a persistent session or a bridge. Without those, no subscriber outlasts a restart.
 func (d *Door) feedStart(f Feed, saved map[string]string) ingest.Position {
 	end, err := d.o.Topics.End(f.Topic) // a topic that cannot be read is no reason not to start; follow reports it
 	text, ok := saved[f.Topic]

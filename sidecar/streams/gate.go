@@ -116,7 +116,7 @@ func (t *Table) decideLocked(a *account, s *broker.Send, size amount) bool {
 	if p := stream.Policy(); p.Ack != 0 {
 		s.Wanted, s.Patience = p.Ack, p.AckTimeout
 	}
-	if a.local {
+	if a.local { // no upstream reads this queue, so a message in the timer or a half message is acknowledged once it is flushed
 		s.Wanted = min(s.Wanted, protocol.LevelFlushed)
 	}
 	if !limited {

@@ -102,6 +102,7 @@ func (p *Policy) Matches(topic string) bool {
 }
 
 // groupsOf returns the groups that the messages of one of its topics are held for.
+// The retry topics of pop consumers, whose names also have the topic, and dead-letter topics are retained for no group.
 func (p *Policy) groupsOf(topic string) []string {
 	if !isLocal(topic) {
 		return p.RetainFor

@@ -329,6 +329,8 @@ func (s *scan) noticeHiddenTruncation(l *logFiles) error {
 		return nil
 	}
 	example := s.newestRotation(l)
+	// After a longer header, a copy in a subdirectory is found only at the next rotation. Its unread lines then
+	// arrive out of order, or are lost if that rotation deletes the copy.
 	archives := f.mayBeHeader() && (example.entry == nil || example.archived)
 	if archives {
 		s.indexRelatives(slices.Values(s.listArchives(filepath.Dir(f.Path))))

@@ -5,6 +5,10 @@
 // a pass (read.go) stores their new lines, those of a busy log in batches (pending.go). The files are the only
 // buffer: while the spool accepts nothing, positions stay where they are. They are saved every few seconds
 // (state.go), and the messages carry the progress since then (checkpoint.go), so that a crash repeats no line.
+//
+// A file that is created and renamed between two scans is found only if its new name is that of a rotation (relatives.go,
+// schemes.go). Otherwise its lines are lost without a gap record. logrotate with "create" causes that if a program reopens
+// the log in the instant of a rotation: it renames the program's new file to a name that ends in ".backup".
 package tail
 
 import (

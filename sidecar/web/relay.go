@@ -71,6 +71,7 @@ func (p *submission) storeRelayed() error {
 	}
 	var o totals
 	o.add(stored)
+	// A stream with the level upstream responds with 202 during an outage. Fluent Bit's outputs es and splunk take that for a failure.
 	ack := api.Acknowledge(request, o.status(p.w) == http.StatusAccepted)
 	if ack.Rest == nil {
 		p.body.release()

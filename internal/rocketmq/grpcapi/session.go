@@ -136,6 +136,7 @@ func requestJSON[Body any](ctx context.Context, s *session, address string, code
 }
 
 // sessionNetwork dials servers so that they know the client's address.
+// Behind a proxy that is the proxy's address, so access rules cannot tell its clients apart by address.
 type sessionNetwork struct{ *session }
 
 func (sessionNetwork) Listen(string) (net.Listener, error) { return nil, errors.ErrUnsupported }
