@@ -16,6 +16,7 @@ type Vitals map[string]error
 
 // worse names the first thing that worked before and does not now. What is new, gone, or was
 // broken before is not held against a configuration.
+// The cause of a failure is unknown here, so an unrelated outage during the health window also causes a roll-back.
 func (now Vitals) worse(before Vitals) error {
 	for _, name := range slices.Sorted(maps.Keys(before)) {
 		if before[name] == nil && now[name] != nil {

@@ -10,6 +10,8 @@ import (
 // Copies of the table of enrollments converge by merging their rows, in any order and any number of times. Each host
 // of a row is merged on its own, and all other fields of the row as one unit. Contents are compared as JSON, so a new
 // field needs no code here.
+//
+// Rows are named by edge id alone. Clusters that share a name server share the table, so their edges need different ids.
 
 // mergeRows combines two versions of a row, with the latest join first. Either may be nil.
 func mergeRows(a, b *edgeRow) *edgeRow {

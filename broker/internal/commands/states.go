@@ -104,6 +104,8 @@ func property(v *message.View, name string) string {
 }
 
 // setState gives a command its state and note. unfetched applies if the edge has yet to fetch it.
+// PulledTo is not saved. After a restart, a command that the edge has stored but not confirmed therefore looks
+// unfetched, and can show as expired until the edge reports again.
 func (s *Service) setState(c *outcome.Command, r *receiver, q *spool.Queue, unfetched outcome.State) {
 	var d missed.Reader
 	if len(r.downlinks) > 0 {

@@ -40,6 +40,8 @@ func (r *Replica) promotable() bool { return r.meta.get().Promotable && !r.delis
 
 // checkPromotion returns an error if promoting this slave could lose committed messages or leave two
 // masters, given the peers that responded.
+// The check has a limit with min_in_sync 1. A slave that was frozen or cut off while its master continued alone does not
+// know that it is behind, so it can pass if that master does not respond.
 func (r *Replica) checkPromotion(peers []wire.Hello, force bool) error {
 	ours, saved := r.hello(), r.meta.get()
 	switch {

@@ -103,6 +103,7 @@ func (m *Member) appeal(ctx context.Context, core Core, refusal *Refusal) {
 
 // acceptEnrollment is accept for the first certificate of an enrollment, which may have another id. That id must be
 // durable, or the next start would have the former one again.
+// A host with a frozen root loses the enrollment at its next boot, unless the root is frozen again after this save.
 func (m *Member) acceptEnrollment(r record, grant *Grant) error {
 	id, err := identityIn(grant.Chain)
 	if err != nil || id.Key != fingerprintOf(publicOf(r.Key)) {

@@ -65,6 +65,7 @@ func (a *Applicant) Credential() string {
 }
 
 // Applicant describes the sender of an application. It fails for a stranger.
+// That includes a host with a token from before a rotation, because the key that could verify the token is gone.
 func (a *Authority) Applicant(client []*x509.Certificate, app Application, now time.Time) (*Applicant, error) {
 	withRetired := Authority{key: a.key, chain: withParent(a.chain, client)} // the grant is discarded
 	req, _, err := withRetired.Issue(client, Application{Token: app.Token, Edge: app.Edge, CheckIn: app.CheckIn}, now)

@@ -31,6 +31,9 @@ var enrollmentsAwaited = health.Kind{Code: "enrollments-awaited", Severity: heal
 // A survey finds the servers for its relay. After a start it also holds edges back, because the nearest table may be
 // new, restored, or have missed a revocation. It waits for each broker group that is registered or in the table, and
 // for a majority of the name servers. An absent server may never return, so the wait is bounded.
+//
+// After the wait, a revocation or the use of a token is not in force while all servers that have stored it are
+// unreachable. A wiped host with the cluster's only name server knows of no other group until one registers.
 type survey struct {
 	relay
 	o       Options

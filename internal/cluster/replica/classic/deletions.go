@@ -11,6 +11,8 @@ import (
 
 // Apache's log does not say that a topic was deleted. The spool notices when the topic is used again,
 // because its queue offsets start again. This file finds the deleted topics that are not.
+// A topic that is deleted and created again between two polls escapes both checks, and keeps its old messages until
+// it gets a new one.
 
 // unlistedTopics returns one used queue of each topic that an operator can delete and that a table lacks.
 func unlistedTopics(sp *spool.Spool, table map[string]protocol.TopicConfig) map[string]int32 {

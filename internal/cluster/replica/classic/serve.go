@@ -25,6 +25,9 @@ const (
 // ack is called with increasing record boundaries that the slave has received, beginning with the one
 // at which it resumes. Apache reports them before it flushes. An offset beyond what was sent, or a
 // first offset outside the log, ends the connection and never reaches ack.
+//
+// Apache's slave gets only the log on this connection, and polls the topics, groups and offsets over the client port.
+// It learns of no deleted topic. It also does not strip record CRCs, so its consumers see message.PropertyCRC32.
 func ServeSlave(ctx context.Context, conn net.Conn, sp *spool.Spool, log *slog.Logger, ack func(offset int64)) error {
 	return runConnected(ctx, conn, func(ctx context.Context) error {
 		s := &sender{conn: timedConn{conn}, spool: sp}
