@@ -41,7 +41,7 @@ type Stream struct {
 	Order string `koanf:"order" oneof:"queue,key,none,latest-wins"`
 	// Property that holds a message's ordering key. The default is RocketMQ's sharding key.
 	OrderingKey string `koanf:"ordering_key"`
-	// Compression of forwarded messages. Empty means `zstd` to a Sluice broker and `none` otherwise.
+	// Compression of forwarded messages. Empty means `zstd` to a Sluice broker or Kafka, and `none` otherwise.
 	Compression string `koanf:"compression" oneof:"none,zstd,lz4"`
 	// Whether a dead letter blocks later messages with its ordering key.
 	Poison string `koanf:"poison" oneof:"skip,block-key"`

@@ -47,7 +47,7 @@ func (r *Reloader) SetOverlay(step OverlayStep) (Outcome, error) {
 	next.overlay.Base = c.OverlayBase()
 	switch {
 	case r.process == nil:
-		r.running = next
+		r.setRunningLocked(next)
 		return Outcome{}, nil
 	case step.Check == nil:
 		return Outcome{}, r.applyLocked(next, r.process.Apply)

@@ -66,7 +66,8 @@ type Reloader struct {
 	begun   wake.Signal // wakes the judge: there is a new trial
 	renamed wake.Signal // wakes the watch: there may be other files
 	trouble atomic.Pointer[error]
-	secrets atomic.Pointer[error] // see SecretsError
+	secrets atomic.Pointer[error]          // see SecretsError
+	inForce atomic.Pointer[configs.Config] // that of running, for readers that must not wait for a reload
 
 	mu      longlock.Mutex // one step at a time; the process is called under it
 	running version
@@ -94,7 +95,7 @@ func Open(o Options) (*Reloader, error) {
 			if conflict := o.Loader.CheckFallback(text, c); conflict != nil {
 				return nil, errors.Join(reason, conflict)
 			}
-			r.running = version{text: good, config: c}
+			r.setRunningLocked(version{text: good, config: c})
 			r.trouble.Store(&reason)
 			return r, nil
 		}
@@ -102,8 +103,17 @@ func Open(o Options) (*Reloader, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.inForce.Store(r.running.config)
 	return r, nil
 }
+
+func (r *Reloader) setRunningLocked(next version) {
+	r.running = next
+	r.inForce.Store(next.config)
+}
+
+// PaddedSecrets returns the warnings about white space around the secrets in force. It never waits.
+func (r *Reloader) PaddedSecrets() []string { return r.inForce.Load().PaddedSecrets() }
 
 // Config is the configuration in force.
 func (r *Reloader) Config() *configs.Config {
@@ -257,7 +267,7 @@ func (r *Reloader) applyLocked(next version, apply func(old, next *configs.Confi
 			r.log.Warn("configuration", "note", note)
 		}
 	}
-	r.running = next
+	r.setRunningLocked(next)
 	r.secrets.Store(nil)
 	r.renamed.Notify()
 	return nil

@@ -239,13 +239,16 @@ func (r *reach) explain(err error, addresses []string) error {
 
 // noteServers records what the contact's addresses are, unless the user has named them.
 func (r *reach) noteServers(contact node.Contact) {
+	if r.named() {
+		return
+	}
+	server := "the core"
+	if contact.Sidecar {
+		server = "the sidecar"
+	}
 	r.servers = map[string]string{}
 	for _, address := range contact.NameServers {
-		if contact.Sidecar {
-			r.servers[address] = "the sidecar"
-		} else if !r.named() {
-			r.servers[address] = "the core"
-		}
+		r.servers[address] = server
 	}
 }
 

@@ -43,7 +43,7 @@ own configuration. It replaces the edge's earlier overlay. The edges must have s
 
 The core runs the roll-out, also after this command has ended, and for edges that return or join later. An edge
 checks the file, and rolls it back if it does harm. The first such failure stops a running roll-out. Once that is
-finished, a failure concerns only its edge.
+done or waiting, a failure concerns only its edge.
 
 Exit codes: 0 all connected edges that allow it have the file; 1 the roll-out has stopped, no edge allows it, or
 --dry-run has reached none; 2 the file is invalid, or --dry-run has found an edge that would reject it.`,

@@ -41,7 +41,7 @@ var secretPadded = health.Kind{Code: "secret-padded", Severity: health.Notice,
 	Fix: "If a login with this secret is rejected, remove the white space from its file. No restart is needed."}
 
 func (n *Node) secretProblems() (found health.List) {
-	for _, note := range n.Config().PaddedSecrets() {
+	for _, note := range n.reloader.PaddedSecrets() {
 		statement, _, _ := strings.Cut(note, "; ")
 		found.Addf(secretPadded, "secrets", "%s", statement)
 	}

@@ -51,7 +51,7 @@ const (
 	Uncompressed Compression = ""
 	LZ4          Compression = cargo.LZ4
 	Zstd         Compression = cargo.Zstd
-	// Auto is Zstd to a Sluice broker, whose consumers see no difference, and Uncompressed elsewhere.
+	// Auto is Zstd to a Sluice broker or Kafka, whose consumers see no difference, and Uncompressed elsewhere.
 	Auto Compression = "auto"
 )
 
