@@ -215,6 +215,23 @@ func TestMissingSecretIsListedBesideARejectedFile(t *testing.T) {
 	})
 }
 
+func TestPaddedSecretIsANoticeUntilItsFileIsCorrected(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		secret := filepath.Join(t.TempDir(), "secret")
+		fixture.WriteFile(t, secret, "a-long-password \n")
+		n := nodetest.Start(t, memnet.New(), t.TempDir(), "roles=namesrv", fmt.Sprintf("access.admin={user: admin, password_file: %q}", secret))
+		report := askControl(n, http.MethodGet, "/v1/status").Body.String()
+		if !strings.Contains(report, `"secret-padded"`) || !strings.Contains(report, `"status":"ok"`) || strings.Contains(report, "a-long-password") {
+			t.Errorf("want a notice without the secret: %s", report)
+		}
+		fixture.WriteFile(t, secret, "a-long-password\n")
+		time.Sleep(time.Minute)
+		if report = askControl(n, http.MethodGet, "/v1/status").Body.String(); strings.Contains(report, "secret-padded") {
+			t.Errorf("the notice has outlasted its cause: %s", report)
+		}
+	})
+}
+
 // garble overwrites a state file of a stopped store, and its backup and journal.
 func garble(t *testing.T, path string) {
 	files, err := filepath.Glob(path + "*")

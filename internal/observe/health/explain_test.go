@@ -66,6 +66,9 @@ func TestTheRemedyFitsTheCause(t *testing.T) {
 		connect + "hub:80 responds with 401 Unauthorized (attempts are 1m41s apart; a reload tries at once)":            checkLogin,
 		`cannot log in to PostgreSQL at db:5432 as «u»: «password authentication failed for user "u"» (SQLSTATE 28P01)`: checkLogin,
 
+		handshake + "certificate is valid for a, not hub":                                         checkHostName,
+		routeCall + "request not sent: gateway wss://core:9443: revoked: edge a has been revoked": admitEdge,
+
 		"publish to a/b: not authorized (0x87)": "",
 	} {
 		if got := Remedy(chain); got != want {
