@@ -141,7 +141,7 @@ func (m *member) logChange(sub *subscription, err error) {
 	case failed && sub.problem != err.Error():
 		sub.problem = err.Error()
 		if errcode.Is(err, protocol.TopicNotExist) {
-			m.logger.Info("the topic does not exist yet; waiting for it", "topic", sub.topic)
+			m.logger.Warn("the topic does not exist; waiting for it", "topic", sub.topic, "err", err)
 		} else {
 			m.logger.Warn("cannot assign queues; retrying", "topic", sub.topic, "err", err)
 		}

@@ -286,7 +286,7 @@ func TestMissingTopicIsLoggedOnce(t *testing.T) {
 		pass(time.Minute)
 		cluster.Broker("broker-a").CreateTopic("orders", 1)
 		pass(time.Minute)
-		if text := log.String(); strings.Count(text, "cannot assign queues") != 1 || strings.Count(text, "queues assigned") != 1 {
+		if text := log.String(); strings.Count(text, "the topic does not exist; waiting") != 1 || strings.Count(text, "queues assigned") != 1 {
 			t.Errorf("want one line for each change:\n%s", text)
 		}
 	})

@@ -204,7 +204,7 @@ func TestOneConnectionDoesNotTakeAllPlaces(t *testing.T) {
 		all = append(all, request(codeEcho, i, "")...)
 	}
 	greedy.send(all)
-	if resp := greedy.next(); resp.ResponseCode() != protocol.SystemBusy || !strings.Contains(resp.Remark, "this connection has 1024 requests") {
+	if resp := greedy.next(); resp.ResponseCode() != protocol.SystemBusy || !strings.Contains(resp.Remark, "its limit of 1024 requests") {
 		t.Errorf("code %d %q", resp.Code, resp.Remark)
 	}
 	other := dialPeer(t, s)

@@ -170,7 +170,7 @@ func testEventsEndWithTheRightToRead(t *testing.T) {
 	e.want("public")
 	s.reloadDoors(ingest.DoorSettings{Users: map[string]ingest.User{"app": {Password: "p"}}})
 	s.must("orders", "secret", "Authorization", basicAuth("app", "p"))
-	if data := e.field("data"); !strings.Contains(data, "wants credentials") {
+	if data := e.field("data"); !strings.Contains(data, "needs a login") {
 		t.Errorf("a stranger reads %s", data)
 	}
 	s.commitEvents("g", e.id, http.StatusUnauthorized)

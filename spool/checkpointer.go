@@ -107,7 +107,7 @@ func (c *checkpointer) run(ctx context.Context) {
 			continue
 		}
 		if err := c.save(); err != nil {
-			c.dir.Logger.Error("queues are not durable", "err", err)
+			c.dir.Logger.Error("cannot save a checkpoint; no message is lost, but the next start takes longer", "err", err)
 		}
 		last, c.overdue = time.Now(), false
 	}

@@ -210,13 +210,16 @@ func (r *reach) logger(cmd *cobra.Command) *slog.Logger {
 		return slog.New(slog.DiscardHandler)
 	}
 	o.ReplaceAttr = func(_ []string, a slog.Attr) slog.Attr {
-		if err, ok := a.Value.Any().(error); ok && r.onWarning != nil {
-			r.onWarning(err)
+		if err, ok := a.Value.Any().(error); ok {
 			a.Value = slog.AnyValue(r.plain(err))
 		}
 		return a
 	}
-	return slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), o))
+	var handler slog.Handler = slog.NewTextHandler(cmd.ErrOrStderr(), o)
+	if r.onWarning != nil {
+		handler = warningHandler{handler, r}
+	}
+	return slog.New(handler)
 }
 
 // explain adds the likely remedy to a connection error.
@@ -226,7 +229,7 @@ func (r *reach) explain(err error, addresses []string) error {
 	case !r.signs && r.local.process != nil && errcode.Is(err, protocol.NoPermission):
 		const advice = "give -c with the server's configuration or a credentials file, or --access-key and --secret-key-file"
 		if errcode.ReasonOf(err) == errcode.LoginRejected && !r.verbose {
-			return plainError{"the server needs a login; " + advice, err}
+			return plainError{"the server needs a login (NO_PERMISSION); " + advice, err}
 		}
 		return fmt.Errorf("%w; to log in, %s", err, advice)
 	case closedByServer(err):

@@ -97,10 +97,14 @@ func (f *controlFlags) callLocal(ctx context.Context, method, path string, in, o
 		client.Sockets = append(client.Sockets, node.ControlSockets(dir)...)
 	}
 	err = client.Call(ctx, method, path, in, out)
-	if errors.Is(err, control.ErrNobody) {
-		return fmt.Errorf("%w in %s; start it, or name it with --data, --instance or -c", err, strings.Join(dirs, " or "))
+	if !errors.Is(err, control.ErrNobody) {
+		return err
 	}
-	return err
+	advice := "start it"
+	if !f.named() {
+		advice += ", or name it with --data, --instance or -c"
+	}
+	return fmt.Errorf("%w in %s; %s", err, strings.Join(dirs, " or "), advice)
 }
 
 // dataDirs are where the process may be. One that was named is never taken for another.

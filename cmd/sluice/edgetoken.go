@@ -130,7 +130,7 @@ func loadAuthority(loader configs.Loader) (*configs.Config, *enroll.Authority, e
 		return nil, nil, usageError{err}
 	}
 	if c.Gateway.Authority == "" {
-		return nil, nil, usagef("the configuration has no gateway.authority; give -c the file that 'sluice init' has written")
+		return nil, nil, usagef("this command needs the core's gateway.authority; give -c the file that 'sluice init' has written")
 	}
 	authority, err := certs.LoadAuthority(c.Gateway.Authority)
 	return c, authority, err

@@ -33,7 +33,7 @@ func TestUsersComeWithAReload(t *testing.T) {
 	write(key, "first\n")
 	write(r.file, string(config)+"access: {authentication: true, authorization: true, admin: {user: admin, password_file: "+key+"}}\n")
 	r.logs.Wait(t, "configuration reloaded")
-	asked(exitFailure, "requests must be signed here")
+	asked(exitFailure, "the server needs a login")
 	asked(exitOK, "8 queues", "--access-key", "admin", "--secret-key-file", key)
 
 	old := filepath.Join(dir, "old.key")

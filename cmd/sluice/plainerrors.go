@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
+	"log/slog"
 	"regexp"
 	"strings"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -51,4 +54,29 @@ func plainText(text string, server func(address string) string) string {
 		})
 	}
 	return text
+}
+
+// A warningHandler passes the error of each record to reach.onWarning. Without --verbose it drops the records about a
+// topic that does not exist, for which awaitTopic has a note.
+type warningHandler struct {
+	slog.Handler
+	reach *reach
+}
+
+func (h warningHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return warningHandler{h.Handler.WithAttrs(attrs), h.reach}
+}
+
+func (h warningHandler) Handle(ctx context.Context, r slog.Record) error {
+	for a := range r.Attrs {
+		err, ok := a.Value.Any().(error)
+		if !ok {
+			continue
+		}
+		h.reach.onWarning(err)
+		if errcode.Is(err, protocol.TopicNotExist) && !h.reach.verbose {
+			return nil
+		}
+	}
+	return h.Handler.Handle(ctx, r)
 }

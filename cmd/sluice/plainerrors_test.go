@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -51,4 +52,29 @@ func TestHostAfterTheHelpFlagIsAnError(t *testing.T) {
 			t.Errorf("%s: got %+v, want exit code %d", line, got, want)
 		}
 	}
+}
+
+func TestConsumerOfAMissingTopicPrintsOneNote(t *testing.T) {
+	fixture.Slow(t)
+	s := &testServer{t: t, flags: []string{"-n", startAll(t, t.TempDir()).namesrv, "--timeout", "1m"}}
+	notes, ended := new(fixture.Log), make(chan int)
+	go func() {
+		args := append(strings.Fields("consume late --group g --from first --count 1"), s.flags...)
+		ended <- execute(t.Context(), args, streams{strings.NewReader(""), io.Discard, notes, nil})
+	}()
+	const note = "the topic late does not exist yet; waiting for its first message\n"
+	notes.Wait(t, note)
+	s.line("send late hello").want(t, exitOK, "late")
+	if code := <-ended; code != exitOK || notes.String() != note {
+		t.Errorf("exit %d, %q; want only the note", code, notes)
+	}
+}
+
+func TestRunTakesTheDataFlagAndBrokerTakesAName(t *testing.T) {
+	fixture.Slow(t)
+	data := t.TempDir()
+	r := startAll(t, t.TempDir(), "--data", data)
+	call(t, nil, "status", "--data", data).want(t, exitOK, "broker")
+	call(t, nil, "topic", "create", "t", "-n", r.namesrv, "--broker", "broker-a").want(t, exitOK, r.broker)
+	call(t, nil, "topic", "create", "t", "-n", r.namesrv, "--broker", "broker-z").want(t, exitFailure, `no master has the broker name "broker-z"`)
 }

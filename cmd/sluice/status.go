@@ -121,7 +121,7 @@ func (s *statusCommand) outcome(ctx context.Context, r *monitor.Report) (done bo
 		if s.refusedAt.IsZero() && s.ctl.call(ctx, http.MethodPost, node.RetryRoute, nil, new(struct{})) == nil {
 			s.refusedAt = time.Now()
 		}
-		return time.Since(s.refusedAt) > admissionWait, fmt.Errorf("%d undelivered, and the edge has to join again before it can forward them", r.Forwarding().Remaining().Total)
+		return time.Since(s.refusedAt) > admissionWait, fmt.Errorf("%d undelivered, and the core refuses this host; see 'sluice status'", r.Forwarding().Remaining().Total)
 	case s.drain && r.Forwarding().ExhaustedSince(s.began):
 		err = s.ctl.completeError(errors.Join(r.Forwarding().Remaining().Err(), r.Forwarding().WaitingErr()))
 	case s.watch:

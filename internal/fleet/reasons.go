@@ -74,7 +74,7 @@ var reasons = []Problem{
 	{"stream-full", Failing, "Rejects messages: a stream is full", "Let the backlog drain, or raise the stream's limit with 'sluice edge apply FILE --edges ID'."},
 	{"route-disk-full", Failing, "Cannot forward: its disk is full", "Free disk space on the edge."},
 	{"dead-letters-full", Failing, "Cannot forward: too many dead letters", "Run 'sluice dlq replay --all --edge ID', or drop some."},
-	{"join-needed", Failing, "Cannot forward: it has to join again", "Let it in with 'sluice edge admit'."},
+	{"join-needed", Failing, "Cannot forward: the core refuses it", "Let it in with 'sluice edge admit'."},
 	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check the upstream, and that its topics exist and are permitted. 'sluice status --edge ID' has the error."},
 	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status. 'sluice status --edge ID' has the error."},
 	{"message-waiting", Failing, "Cannot forward a queue: an upstream does not accept its first message", askEdge},
@@ -115,7 +115,7 @@ var reasons = []Problem{
 	{"certificate-invalid", Warning, "A certificate is not valid", "Set the edge's clock, or renew the certificate."},
 	{"certificate-expiring", Warning, "A certificate expires soon", "Renew it; 'sluice status --edge ID' names the file."},
 	{"slave-disconnected", Warning, "Its replica is disconnected", "Start the replica, or read its status."},
-	{codeRevoked, Warning, "Is revoked", "Let it in again with 'sluice edge admit'; or save its undelivered messages, and run 'sluice edge forget'."},
+	{codeRevoked, Warning, "Is revoked", "If it is stolen or retired, remove it with 'sluice edge forget'. Otherwise let it in again with 'sluice edge admit'."},
 
 	{codeStopped, Notice, "Was shut down", "Start Sluice there. If the edge is retired, run 'sluice edge forget'."},
 	{codeRolledBack, Notice, "Was rolled back to a backup or a snapshot", "If nobody has restored it and its disk is not frozen, look for a copy of it. 'sluice edge forget' ends this notice."},

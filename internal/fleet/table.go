@@ -230,12 +230,15 @@ func (t *Table) List() []Edge {
 	return edges
 }
 
-// addEnrollment sets Revoked. The caller does not hold mu.
+// addEnrollment sets Revoked, and the state that follows from it. The caller does not hold mu.
 func (t *Table) addEnrollment(e *Edge) {
 	if t.o.Enrollments == nil {
 		return
 	}
 	e.Revoked = t.o.Enrollments.Revoked(e.ID)
+	if e.Revoked && e.Closed && e.State == Online { // it cannot reconnect, so it gets no time for that
+		e.State = Disconnected
+	}
 }
 
 // Unlisted returns the number of requests from edges that the full table could not add.

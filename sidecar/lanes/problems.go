@@ -177,7 +177,7 @@ func possibleLoss(name string, ranges []forward.Range, unreplayable int64) healt
 		return nil
 	}
 	replay := "'sluice upstream replay " + cmp.Or(first.Source.For, name) + "'"
-	advice := "the spool no longer has them: resend them at the source"
+	advice := "the spool no longer has them: if their destination lacks them, resend them at the source"
 	if unreplayable == 0 {
 		advice = "use " + replay
 	} else if unreplayable < messages {

@@ -37,7 +37,7 @@ import (
 
 var (
 	// ErrNotAStore tells a wrong directory from a damaged store.
-	ErrNotAStore = errors.New("is no store: it has no directory commitlog")
+	ErrNotAStore = errors.New("is no store: it has no directory commitlog; a data directory has its stores in broker and sidecar")
 	// ErrInUse tells that a process has the store open.
 	ErrInUse = errors.New("is in use by a running process; stop it first")
 )

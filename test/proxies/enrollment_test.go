@@ -150,7 +150,7 @@ func TestSecureFleetFromTheGuide(t *testing.T) {
 	}
 	cores[0].await("", "topic", "create", "commands", "-c", "core.yaml")
 	joined := func(h *host, core *host, id string) *host {
-		h.run(append(replaced(t, join, "TOKEN", core.run(token...)), "--id", id)...)
+		h.run(replaced(t, join, "TOKEN", core.run(replaced(t, token, "shop-1", id)...))...)
 		h.startEdge()
 		return h
 	}

@@ -81,7 +81,7 @@ func TestEachDenialOfTheRocketMQInputCountsOnce(t *testing.T) {
 			{"", "", "demo", ""},
 			{"pump", "wrong", "demo", "signature"},
 			{"pump", "secret", "other", "permission"},
-			{"unlisted", "secret", "demo", "wants credentials"},
+			{"unlisted", "secret", "demo", "needs a login"},
 		} {
 			err := storeMessage(t.Context(), signedClient(t, admin.network, addr, c.user, c.password), addr, c.topic)
 			if err == nil || !strings.Contains(err.Error(), c.reason) {

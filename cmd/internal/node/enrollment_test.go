@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -214,7 +215,10 @@ func TestRevokedEdgeGetsNothingUntilItJoinsAgain(t *testing.T) {
 		s.revoke(s.core, "a")
 		s.command("after")
 		post(t, s.network, edge, "2")
-		awaitReason(t, edge, "has to join again: edge a has been revoked")
+		awaitReason(t, edge, "refuses this host: edge a has been revoked")
+		if listed := s.core.Broker().Edges().List(); len(listed) != 1 || listed[0].State != fleet.Disconnected {
+			t.Errorf("the core lists %+v, want a disconnected edge", listed)
+		}
 		edge.Stop()
 		edge = s.runEdge(dir, token)
 		time.Sleep(afterBackoff)

@@ -225,6 +225,8 @@ func TestPaddedSecretIsANoticeUntilItsFileIsCorrected(t *testing.T) {
 			t.Errorf("want a notice without the secret: %s", report)
 		}
 		fixture.WriteFile(t, secret, "a-long-password\n")
+		_, err := n.Reload(t.Context())
+		must(t, err)
 		time.Sleep(time.Minute)
 		if report = askControl(n, http.MethodGet, "/v1/status").Body.String(); strings.Contains(report, "secret-padded") {
 			t.Errorf("the notice has outlasted its cause: %s", report)

@@ -42,7 +42,7 @@ type description struct {
 
 // descriptions are in the order in which kinds are shown.
 var descriptions = []description{
-	{Backlog, false, "Wait; 'sluice upstream list' shows why an upstream is slow or offline."},
+	{Backlog, false, "If it does not shrink, 'sluice status' shows why."},
 	{Unsorted, false, "Wait; at least so many were just stored and are not counted yet."},
 	{Replaying, false, "Wait; these dead letters are being sent."},
 	{GapRecord, false, "Wait; these records of dropped messages are about to be forwarded."},

@@ -130,12 +130,12 @@ func (m *Member) acceptEnrollment(r record, grant *Grant) error {
 
 // refusalProblem names the command that admits the edge, unless the core has refused its token as a stranger's.
 func (r *record) refusalProblem(refusal *Refusal) health.Problem {
-	p := JoinNeeded.Problemf(r.Edge, "the edge has to join again: %s", refusal.Detail)
+	p := JoinNeeded.Problemf(r.Edge, "the core refuses this host: %s", refusal.Detail)
 	if r.JoinKey != nil && (r.joined() || IsListed(refusal)) {
 		p.Fix = "Run '" + fingerprintOf(publicOf(r.JoinKey)).AdmitCommand() + "' at the core. The edge keeps trying, and its messages wait in the spool."
 	}
 	if refusal.Reason == Cloned {
-		p.Fix += " If this copy runs by mistake, stop it instead."
+		p.Fix += " The backlog that it has inherited then arrives twice. If this copy runs by mistake, stop it instead."
 	}
 	return p
 }

@@ -2,6 +2,7 @@ package storestatus
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica"
@@ -36,5 +37,14 @@ func TestOnlyADiskErrorBlamesTheDisk(t *testing.T) {
 				t.Errorf("writable: %t, ready: %v, progressing: %v; want a live store that is not ready", r.Spool.Writable, r.Health.Ready(), r.Health.Progressing())
 			}
 		})
+	}
+}
+
+func TestAdviceForAFullStoreFollowsItsCause(t *testing.T) {
+	for cause, raisesLimit := range map[error]bool{spool.ErrMaxBytes: true, spool.ErrFull: false} {
+		found := refusal(spool.Stats{Refusing: fmt.Errorf("%w: details", cause)})
+		if len(found) != 1 || found[0].Code != "store-full" || strings.Contains(found[0].Fix, "store.max_bytes") != raisesLimit {
+			t.Errorf("got %+v; want store-full, and advice on the limit: %v", found, raisesLimit)
+		}
 	}
 }
