@@ -127,8 +127,8 @@ func TestCommandsTakeAddressAndCredentialFromTheConfiguration(t *testing.T) {
 		{"", "-c reference.yaml -n " + address, exitUsage, "access.admin.password: systemd has passed no credential"},
 		{"", "-c core.yaml --access-key admin --secret-key-file wrong.secret", exitFailure, "NO_PERMISSION"},
 		{"", "-c absent.yaml", exitUsage, "absent.yaml"},
-		{"", "-n " + address, exitFailure, "sluice: the server needs a login; give -c"},
-		{"NAMESRV_ADDR=" + address, "", exitFailure, "sluice: the server needs a login; give -c"},
+		{"", "-n " + address, exitFailure, "sluice: the server needs a login (NO_PERMISSION); give -c"},
+		{"NAMESRV_ADDR=" + address, "", exitFailure, "sluice: the server needs a login (NO_PERMISSION); give -c"},
 	} {
 		got := call(t, strings.Fields(tt.variable), strings.Fields("topic list --timeout 1m "+tt.flags)...)
 		if got.code != tt.code || !strings.Contains(got.err, tt.text) {

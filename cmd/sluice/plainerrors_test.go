@@ -64,7 +64,7 @@ func TestConsumerOfAMissingTopicPrintsOneNote(t *testing.T) {
 	}()
 	const note = "the topic late does not exist yet; waiting for its first message\n"
 	notes.Wait(t, note)
-	s.line("send late hello").want(t, exitOK, "late")
+	s.line("send late hello").want(t, exitOK, "SEND_OK")
 	if code := <-ended; code != exitOK || notes.String() != note {
 		t.Errorf("exit %d, %q; want only the note", code, notes)
 	}

@@ -236,7 +236,7 @@ func (t *Table) addEnrollment(e *Edge) {
 		return
 	}
 	e.Revoked = t.o.Enrollments.Revoked(e.ID)
-	if e.Revoked && e.Closed && e.State == Online { // it cannot reconnect, so it gets no time for that
+	if e.Revoked && e.Closed && (e.State == Online || e.State == Unreported) { // it cannot reconnect, so it gets no time for that
 		e.State = Disconnected
 	}
 }
