@@ -166,8 +166,12 @@ func (v *View) streams(r *Report) {
 			}
 		}
 		holds := share(s.Bytes, s.MaxBytes)
-		if s.Unlimited {
-			holds = Size(s.Bytes)
+		switch {
+		case !s.Unlimited:
+		case r.Spool.MaxBytes > 0 && s.Bytes > r.Spool.MaxBytes:
+			holds = Size(s.Bytes) + " before compression"
+		default: // its MaxBytes is an estimate, which assumes that the backlog compresses
+			holds = share(s.Bytes, r.Spool.MaxBytes)
 		}
 		rows = append(rows, []any{s.Name, holds, s.WhenFull, s.Accepted, s.Rejected, cmp.Or(strings.Join(lost, ", "), "0")})
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
 func TestViewSaysWhyNothingIsForwardedAndThenShowsProgress(t *testing.T) {
@@ -38,5 +39,16 @@ func TestViewDoesNotShowALossOfUnknownSizeAsZero(t *testing.T) {
 	var v View
 	if screen := v.Render(&r); !strings.Contains(screen, "2 cut, unknown file-vanished") {
 		t.Errorf("losses are missing from\n%s", screen)
+	}
+}
+
+func TestStreamWithoutALimitShowsThatOfTheSpool(t *testing.T) {
+	for bytes, want := range map[int64]string{1 << 20: "default  1 MiB of 10 GiB", 20 << 30: "default  20 GiB before compression"} {
+		var r Report
+		r.Spool.MaxBytes = 10 << 30
+		r.Streams = []streams.StreamStatus{{Name: "default", Bytes: bytes, MaxBytes: 99 << 30, Unlimited: true}}
+		if screen := new(View).Render(&r); !strings.Contains(screen, want) {
+			t.Errorf("no %q in\n%s", want, screen)
+		}
 	}
 }
