@@ -60,6 +60,9 @@ type measurement struct {
 // admit returns the response for a sidecar that has to keep a topic's messages, or nil.
 func (w *backlogWatch) admit(topic string) error {
 	if !w.isCurrent(w.latest.Load()) {
+		// On a busy host, sidecars could fill the store before a new topic's backlog has its queues and cursors.
+		w.spool.CatchUp()
+		w.lanes.AddForwarders()
 		w.measure()
 	}
 	upstream, waits := w.latest.Load().Topics[topic]

@@ -71,6 +71,13 @@ func (f *forwarder) skipDeletedLocked(ctx context.Context) error {
 	return f.recordLossLocked(ctx)
 }
 
+// AddForwarders gives new queues their forwarders and cursors now, without waiting for Run to notice them.
+func (s *Set) AddForwarders() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.addForwardersLocked()
+}
+
 // RecordDeletions has the routes of a broker record the messages that its retention has deleted before they were
 // sent. It waits only for the records of orphans. Without it, a route that waits for its upstream records them only afterwards.
 func (s *Set) RecordDeletions() {
