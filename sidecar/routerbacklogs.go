@@ -60,19 +60,29 @@ type measurement struct {
 // admit returns the response for a sidecar that has to keep a topic's messages, or nil.
 func (w *backlogWatch) admit(topic string) error {
 	if !w.isCurrent(w.latest.Load()) {
-		// On a busy host, sidecars could fill the store before a new topic's backlog has its queues and cursors.
-		w.spool.CatchUp()
-		w.lanes.AddForwarders()
+		w.lanes.AddForwarders() // a new topic's backlog counts only once it has cursors
 		w.measure()
 	}
-	upstream, waits := w.latest.Load().Topics[topic]
+	m := w.latest.Load()
+	upstream, waits := m.Topics[topic]
 	if !waits {
-		return nil
+		return w.limitUndispatched(m.capacity)
 	}
 	w.rejecting.Store(true)
 	// Every release retries after this code. A pause in the response would make them hold back their other topics too.
 	return errcode.Errorf(protocol.ServiceNotAvailable, errcode.ShortOfSpace,
 		"broker %s is short of space, and accepts no more of %s until its route to %s has caught up", w.broker, topic, upstream)
+}
+
+// limitUndispatched bounds the messages that are in no queue yet, and so in no measurement. While a flush or the
+// dispatcher stalls, the requests that sidecars have in flight could otherwise fill a small store.
+func (w *backlogWatch) limitUndispatched(capacity int64) error {
+	dispatched := w.spool.Dispatched()
+	_, end, _ := w.spool.Extent()
+	if capacity == 0 || w.spool.RecordBytes(dispatched, end) <= backpressure.Limit(capacity, w.spool.SegmentBytes(), false) {
+		return nil
+	}
+	return protocol.Busy("broker %s is still storing earlier messages; try again in a second", w.broker)
 }
 
 func (w *backlogWatch) isCurrent(m *measurement) bool {
