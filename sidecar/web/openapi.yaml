@@ -85,7 +85,7 @@ paths:
                 required: [messages]
                 properties:
                   messages: {type: array, items: {$ref: "#/components/schemas/Received"}}
-                  warning: {type: string, description: "Why an empty list may not be the whole truth. The topic does not exist, or a broker group is away."}
+                  warning: {type: string, description: "Why an empty list may not be the whole truth. The topic does not exist, or a broker group is away or rejects what another accepts."}
         default: {$ref: "#/components/responses/Error"}
   /v1/topics/{topic}/groups/{group}/ack/{handle}:
     parameters: &delivery [$ref: "#/components/parameters/topic", $ref: "#/components/parameters/group", $ref: "#/components/parameters/handle"]

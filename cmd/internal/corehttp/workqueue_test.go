@@ -156,6 +156,25 @@ func TestReceiveSaysThatABrokerGroupIsAway(t *testing.T) {
 	})
 }
 
+func TestReceiveFailsOnlyIfNoBrokerAcceptsTheUser(t *testing.T) {
+	run(t, func(t *testing.T, c *core) {
+		c.createTopic("t", 1, brokerA, brokerB)
+		c.addAlice("[]", brokerA, brokerB)
+		c.sendTo("broker-b", "b")
+		w := worker{c.login("alice", "secret", "127.0.0.1", nil), hostA}
+		setPassword := func(password, broker string) {
+			c.manage(protocol.AuthUpdateUser, &protocol.UserRequest{Username: "alice"}, `{"password":"`+password+`"}`, broker)
+		}
+		setPassword("former", brokerB)
+		w.post(hostA+groupG+"/receive?wait=1s", "").want(http.StatusOK, `"warning"`, "broker-b", "alice")
+		setPassword("secret", brokerB)
+		w.receive("", "b")
+		setPassword("new", brokerA)
+		setPassword("new", brokerB)
+		w.post(hostA+groupG+"/receive?wait=1s", "").want(http.StatusForbidden)
+	})
+}
+
 func TestReadersAreListedButGetNoQueues(t *testing.T) {
 	run(t, func(t *testing.T, c *core) {
 		c.createTopic("t", 1, brokerB)

@@ -67,7 +67,7 @@ func (q *Queue) Receive(ctx context.Context, request Request) (Result, error) {
 		switch {
 		case len(r.Messages) > 0 || ctx.Err() != nil:
 			return Result{Messages: r.Messages}, nil
-		case session.IsPermanent(err):
+		case session.IsPermanent(err) && len(r.empty) == 0: // otherwise the brokers disagree, as after the restore of one
 			return Result{}, err
 		case left > 0 && err != nil:
 			r.await(ctx, min(left, retryWait))

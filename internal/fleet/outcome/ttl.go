@@ -18,7 +18,7 @@ const Lapsed time.Duration = -1
 func ParseTTL(text string) (time.Duration, error) {
 	ttl, err := timespan.Parse(text)
 	if err != nil || ttl <= 0 {
-		return Lapsed, fmt.Errorf("the time to live %.64q is not a positive duration with a unit, such as 90s or 10m", text)
+		return Lapsed, fmt.Errorf("the time to live %.64q is not a positive duration with a unit, such as 90s or 10m, or it is too long", text)
 	}
 	return ttl, nil
 }
