@@ -1,5 +1,5 @@
 # Builds the same image as `make image`, from source. See docs/install.md.
-ARG GO_IMAGE=golang:1.26
+ARG GO_IMAGE=golang:1.27
 
 FROM --platform=$BUILDPLATFORM $GO_IMAGE AS build
 WORKDIR /src

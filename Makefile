@@ -31,7 +31,7 @@ lint: bin/golangci-lint
 	.ci/lint $(PACKAGES)
 
 race:
-	CGO_ENABLED=1 $(SUITE) -race -exec $(CURDIR)/test/race-exec $(PACKAGES) $(TESTFLAGS)
+	CGO_ENABLED=1 $(SUITE) -race $(PACKAGES) $(TESTFLAGS)
 
 stress:
 	$(SUITE) -overlay "$$(go run ./test/stress -odds $(or $(ODDS),50) bin/stress)" $(PACKAGES) -count 10 $(TESTFLAGS)
@@ -131,7 +131,7 @@ rootfs: build
 	$(IMAGE_TOOL) -rootfs $(abspath $(ROOTFS_BINARY)) | tar -xpf - -C $(ROOTFS)
 
 bin/golangci-lint:
-	GOBIN=$(CURDIR)/bin go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+	GOBIN=$(CURDIR)/bin go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 
 bin/nfpm:
-	GOBIN=$(CURDIR)/bin go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
+	GOBIN=$(CURDIR)/bin go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // sidecarSection is the heading of the commands that concern a sidecar, or a broker with routes.
@@ -32,6 +33,19 @@ func arrangeHelp(root *cobra.Command) {
 		}
 	}
 	root.SetHelpCommandGroupID(helpSections[len(helpSections)-1].title)
+	usage := root.UsageFunc()
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		cmd.Flags().VisitAll(showAsSwitch)
+		return usage(cmd)
+	})
+}
+
+// showAsSwitch makes help print a Boolean flag as --json, not as --json[=true|false]. The wrapper hides the method by
+// which pflag chooses the longer form.
+func showAsSwitch(f *pflag.Flag) {
+	if f.Value.Type() == "bool" {
+		f.Value = struct{ pflag.Value }{f.Value}
+	}
 }
 
 // rejectUnknownHelp makes 'sluice help' fail for a command that does not exist. Cobra's prints a list and succeeds.

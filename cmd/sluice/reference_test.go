@@ -34,6 +34,7 @@ var sharedFlagSets = []struct {
 func flagUsages(flags ...*pflag.Flag) string {
 	set := pflag.NewFlagSet("", pflag.ContinueOnError)
 	for _, f := range flags {
+		showAsSwitch(f)
 		set.AddFlag(f)
 	}
 	return set.FlagUsagesWrapped(130)

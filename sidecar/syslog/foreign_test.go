@@ -30,7 +30,8 @@ func deflated(level int, text string) string {
 	return out.String()
 }
 
-const compressible = "<30>Mar  3 08:15:02 plc7 pump: running running running running running\n"
+// compressible is long enough that the faster levels compress it too.
+var compressible = "<30>Mar  3 08:15:02 plc7 pump:" + strings.Repeat(" running", 40) + "\n"
 
 // foreignSamples maps the first bytes of other protocols to a part of their names.
 var foreignSamples = map[string]string{
@@ -74,6 +75,14 @@ func TestOtherProtocolsAreNamed(t *testing.T) {
 		if newFrames(iotest.OneByteReader(strings.NewReader(sample)), 100, nil, nil).foreignOpening() == "" {
 			t.Errorf("%q is accepted if it arrives byte by byte", sample)
 		}
+	}
+}
+
+// A stored block starts with a zero byte, so the first three bytes of such a stream are also an ordinary line.
+func TestZlibWithAStoredBlockIsNamedByTheBytesThatFollow(t *testing.T) {
+	const stream = "x^\x00\x06\x00\xf9\xff<14>a\n"
+	if whole, start := foreignProtocol([]byte(stream)), foreignProtocol([]byte(stream[:3])); whole != "zlib" || start != "" {
+		t.Errorf("the stream is taken for %q, and its start for %q", whole, start)
 	}
 }
 

@@ -37,6 +37,7 @@ func serveInMemory(t *testing.T, limit int, put func(context.Context) (ingest.St
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
+		time.Sleep(time.Second) // net/http lingers on a connection whose body it has not read
 	})
 	return d, func(text string) net.Conn {
 		conn, err := network.Dial(t.Context(), l.Addr().String())

@@ -260,7 +260,7 @@ func (d *Door) Run(ctx context.Context) error {
 	err := group.Wait()
 	d.finishRequests(interrupt)
 	server.Close()
-	await(lastWord, d.conns.Empty)
+	await(lastWord, server.Idle)
 	return err
 }
 

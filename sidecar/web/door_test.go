@@ -203,6 +203,7 @@ func TestHandoverWaitsOnlyForTheRequestsOfAMaster(t *testing.T) {
 			if took := time.Since(began); err != nil || took > tt.lasts+handoverGrace || strings.Contains(answers.String(), "200 OK") != (tt.sent == request) {
 				t.Errorf("%s: %q after %v (%v)", name, answers.String(), took, err)
 			}
+			time.Sleep(time.Second) // net/http lingers on a connection whose body it has not read
 		})
 	}
 }

@@ -40,11 +40,11 @@ func TestClientReleases(t *testing.T) {
 		{"client359", roundTripResults("OTHER"), 7},
 		{"client400", roundTripResults("OTHER"), 7},
 		{"client440", roundTripResults("GO"), 7},
-		{"client550", roundTripResults("GO"), 7},
+		{"client551", roundTripResults("GO"), 7},
 		{"spring", []string{"sent SEND_OK", "received apple", "transaction COMMIT_MESSAGE", "received pear"}, 2},
 	} {
 		t.Run(tt.module, func(t *testing.T) {
-			if tt.module != "client550" {
+			if tt.module != "client551" {
 				fixture.Slow(t)
 			}
 			direct, through := tt.module+"-broker", tt.module+"-sidecar"

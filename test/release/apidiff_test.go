@@ -131,7 +131,7 @@ func expectReports(t *testing.T, edits []edit) {
 }
 
 func (f fixture) exportData(t *testing.T) map[string]string {
-	v := &version{source: filepath.Dir(tempFile(t, "go.mod", "module "+module+"\ngo 1.26\n"))}
+	v := &version{source: filepath.Dir(tempFile(t, "go.mod", "module "+module+"\ngo 1.27\n"))}
 	for dir, source := range f {
 		check(t, os.MkdirAll(filepath.Join(v.source, dir), 0o700))
 		check(t, os.WriteFile(filepath.Join(v.source, dir, "source.go"), []byte(strings.ReplaceAll(source, "~", module)), 0o600))

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/net/prelogin"
@@ -37,8 +38,10 @@ type Options struct {
 
 // A Server serves HTTP on any number of listeners.
 type Server struct {
-	o    Options
-	http http.Server
+	o        Options
+	http     http.Server
+	handling atomic.Int64 // calls of the handler
+	closed   atomic.Bool
 }
 
 // NewServer returns a server whose requests have contexts that derive from requests.
@@ -73,11 +76,21 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 
 // Close closes all connections. Call it after every Serve has returned.
 func (s *Server) Close() {
+	s.closed.Store(true)
 	s.o.Conns.closeAll()
 	_ = s.http.Close() // its error is about listeners, which are closed
 }
 
+// Idle reports whether no call of the handler is in progress. After Close, none begins. A connection can last longer,
+// because net/http lingers for half a second on one whose request it has not read whole.
+func (s *Server) Idle() bool { return s.handling.Load() == 0 }
+
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	s.handling.Add(1)
+	defer s.handling.Add(-1)
+	if s.closed.Load() {
+		panic(http.ErrAbortHandler)
+	}
 	if s.o.Conns.crowded() {
 		w.Header().Set("Connection", "close")
 	}

@@ -13,7 +13,7 @@
     <module>client359</module>
     <module>client400</module>
     <module>client440</module>
-    <module>client550</module>
+    <module>client551</module>
     <module>spring</module>
     <module>grpc522</module>
     <module>apache540</module>
@@ -22,18 +22,15 @@
     <module>kafka440</module>
   </modules>
   <properties>
-    <maven.compiler.release>8</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <build>
     <sourceDirectory>../src/main/java</sourceDirectory>
     <plugins>
+      <plugin><groupId>org.apache.maven.plugins</groupId><artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version></plugin>
       <plugin>
-        <groupId>org.apache.maven.plugins</groupId><artifactId>maven-compiler-plugin</artifactId><version>3.11.0</version>
-        <configuration><compilerArgs><arg>-Xlint:-options</arg></compilerArgs></configuration>
-      </plugin>
-      <plugin>
-        <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.6.0</version>
+        <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version>
         <executions>
           <execution>
             <id>lib</id><phase>compile</phase><goals><goal>copy-dependencies</goal></goals>

@@ -3,10 +3,10 @@
   <modelVersion>4.0.0</modelVersion>
   <parent><groupId>com.github.sluicemq</groupId><artifactId>interop</artifactId><version>1</version></parent>
   <artifactId>kafka440</artifactId>
-  <properties><maven.compiler.release>17</maven.compiler.release></properties>
   <dependencies>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>4.4.0</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-api</artifactId><version>2.0.20</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>2.0.20</version></dependency>
   </dependencies>
   <build><sourceDirectory>src</sourceDirectory></build>
 </project>

@@ -4,7 +4,7 @@
   <parent><groupId>com.github.sluicemq</groupId><artifactId>interop</artifactId><version>1</version></parent>
   <artifactId>spring</artifactId>
   <dependencies>
-    <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-spring-boot-starter</artifactId><version>2.3.4</version></dependency>
+    <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-spring-boot-starter</artifactId><version>2.3.6</version></dependency>
   </dependencies>
   <build><sourceDirectory>src</sourceDirectory></build>
 </project>

@@ -2,9 +2,9 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <parent><groupId>com.github.sluicemq</groupId><artifactId>interop</artifactId><version>1</version></parent>
-  <artifactId>client550</artifactId>
+  <artifactId>client551</artifactId>
   <dependencies>
-    <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-client</artifactId><version>5.5.0</version></dependency>
+    <dependency><groupId>org.apache.rocketmq</groupId><artifactId>rocketmq-client</artifactId><version>5.5.1</version></dependency>
   </dependencies>
   <build><sourceDirectory>../src/releases</sourceDirectory></build>
 </project>
