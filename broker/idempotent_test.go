@@ -295,8 +295,7 @@ func TestARepeatWhoseRecordIsDeletedIsStillARepeat(t *testing.T) {
 		for range 5 {
 			e.mustSend("t", 0, "", string(filled(40<<10, "x")))
 		}
-		time.Sleep(5 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Minute)
 		if slices.Contains(e.logged(), "first") {
 			t.Fatal("retention has kept the record")
 		}

@@ -264,8 +264,7 @@ func TestRetryOfAPopIsStillUnreadAfterAPowerCut(t *testing.T) {
 			}
 			return nil
 		})
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		e.wantMax("%RETRY%g_t", 0, 1)
 		dir := t.TempDir()
 		noError(t, disk.Crash(rand.New(rand.NewPCG(1, 2)), dir))

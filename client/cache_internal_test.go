@@ -95,8 +95,7 @@ func (m *cacheModel) step() {
 	case n == 39:
 		m.seek()
 	default:
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 	}
 }
 

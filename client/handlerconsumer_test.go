@@ -33,8 +33,7 @@ func reject(cluster *clienttest.Cluster, request protocol.RequestCode, code prot
 
 // pass lets virtual time go by, and waits for what was due at its end.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func groupOptions() client.ConsumerOptions {

@@ -148,7 +148,7 @@ func TestSyncCommitPrecedesTheNextDelivery(t *testing.T) {
 		fill(t, p, 5, 10)
 		consumer, err := c.NewPullConsumer(t.Context(), o)
 		mustSucceed(t, err)
-		for polled := 0; polled < 3; polled++ {
+		for range 3 {
 			records, err := consumer.Poll(t.Context())
 			mustSucceed(t, err)
 			if committed := cluster.Broker("broker-a").Offset("group", "orders", 0); committed != records[0].QueueOffset {

@@ -37,7 +37,7 @@ func TestReleasedDefaultsAreKept(t *testing.T) {
 }
 
 func TestReleasedKeysMustStayExplicit(t *testing.T) {
-	for _, key := range strings.Fields(`access.authentication access.authorization sidecar.upstreams sidecar.routes
+	for key := range strings.FieldsSeq(`access.authentication access.authorization sidecar.upstreams sidecar.routes
 		sidecar.inputs.rocketmq.users sidecar.inputs.rocketmq.unix.users sidecar.inputs.rocketmq.unix.groups
 		sidecar.inputs.http.users sidecar.inputs.http.unix.users sidecar.inputs.http.unix.groups
 		sidecar.inputs.mqtt.users sidecar.inputs.mqtt.topic_map`) {

@@ -19,8 +19,7 @@ func TestFilesArePolledWithoutInotify(t *testing.T) {
 			go watcher.run(t.Context(), func() []string { return []string{file} }, nil, func() { calls.Add(1) })
 			expect := func(after time.Duration, want int32) {
 				t.Helper()
-				time.Sleep(after)
-				synctest.Wait()
+				synctest.Sleep(after)
 				if got := calls.Load(); got != want {
 					t.Errorf("%s: %d calls, want %d", name, got, want)
 				}

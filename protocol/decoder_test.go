@@ -110,7 +110,7 @@ func TestSendHeaderAgreesWithTheBinder(t *testing.T) {
 	values := []string{"0", "7", "12", "-1", "true", "2147483648", "", "x", ":"}
 	for range 5000 {
 		var c Command
-		for _, key := range strings.Fields("a b c d e f g h i j k l m n o A e " + FieldSequence) {
+		for key := range strings.FieldsSeq("a b c d e f g h i j k l m n o A e " + FieldSequence) {
 			if rng.IntN(30) > 0 {
 				c.AddField(key, values[rng.IntN(4+rng.IntN(30)/25*5)])
 			}

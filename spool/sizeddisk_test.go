@@ -164,8 +164,7 @@ func (s *sizedStore) fill(size int) {
 
 // settle lets cursors be saved and retention run.
 func settle() {
-	time.Sleep(3 * time.Second)
-	synctest.Wait()
+	synctest.Sleep(3 * time.Second)
 }
 
 // wantMessages requires that the queue ends after the last message sent, begins at from or

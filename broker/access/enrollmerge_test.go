@@ -16,8 +16,8 @@ func randomize(random *rand.Rand, v reflect.Value) {
 	switch n := random.IntN(2); {
 	case !v.CanSet():
 	case v.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			randomize(random, v.Field(i))
+		for _, field := range v.Fields() {
+			randomize(random, field)
 		}
 	case n == 0:
 	case v.Kind() == reflect.Pointer:

@@ -138,15 +138,13 @@ func TestAFailedSaveIsLoggedOnceAndRepeated(t *testing.T) {
 		go table.Run(ctx)
 		fsys.SetHook(func(faultfs.Op) *faultfs.Fault { return &faultfs.Fault{Err: syscall.ENOSPC} })
 		table.Touch("a", site)
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		wantStates(t, table, "a:quiet")
 		if n := strings.Count(log.String(), "cannot save the list of edges;"); n != 1 {
 			t.Errorf("%d warnings: %s", n, &log)
 		}
 		fsys.SetHook(nil)
-		time.Sleep(saveInterval)
-		synctest.Wait()
+		synctest.Sleep(saveInterval)
 		wantStates(t, Open(options(dir)), "a:quiet")
 	})
 }

@@ -34,7 +34,7 @@ func TestTheListOfCopiesIsBounded(t *testing.T) {
 
 func TestFormerEdgeIDsAreKeptAndBounded(t *testing.T) {
 	c := (*copies)(nil).continued("a", 0)
-	for _, id := range strings.Fields("1 2 3 4 5 6 4 4") {
+	for id := range strings.FieldsSeq("1 2 3 4 5 6 4 4") {
 		c = c.continued("", 0).named(id)
 	}
 	if got := strings.Join(c.Edges, " "); got != "2 3 5 6 4" || c.named("4") != c {

@@ -118,8 +118,8 @@ func fillDistinct(v reflect.Value, next *int64) {
 	*next++
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
-			fillDistinct(v.Field(i), next)
+		for _, field := range v.Fields() {
+			fillDistinct(field, next)
 		}
 	case reflect.String:
 		v.SetString(fmt.Sprintf("<\"\n%d", *next))

@@ -23,8 +23,7 @@ func TestIdleConnectionKeepsNoBufferAndAnAbsentClientNoGoroutine(t *testing.T) {
 		for n := range 100 {
 			s.connect(4, fmt.Sprint(n), lasting).vanish()
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if more, buffers := runtime.NumGoroutine()-before, s.door.fastReaders.Load(); more > 50 || buffers != 0 {
 			t.Errorf("%d more goroutines and %d buffers", more, buffers)
 		}

@@ -171,8 +171,7 @@ func TestQoS2IsStoredAndDeliveredOnceWhereverThePowerIsCut(t *testing.T) {
 			l.subscribe("t", 2)
 			l.vanish()
 			p.publish(2, 7, "t", "a", retain)
-			time.Sleep(time.Duration(cut)*time.Millisecond + time.Microsecond)
-			synctest.Wait()
+			synctest.Sleep(time.Duration(cut)*time.Millisecond + time.Microsecond)
 			before, next := s.Stored(), s.afterPowerCut(disk, uint64(cut))
 			if acknowledged := len(p.came) > 0; cut == 29 && !acknowledged {
 				t.Error("the last cut is not after PUBREC")

@@ -25,8 +25,7 @@ func TestBufferingIsReportedOnlyWhileLinesWait(t *testing.T) {
 		}})
 		expect := func(when string, want ...bool) {
 			t.Helper()
-			time.Sleep(3 * delayedAfter)
-			synctest.Wait()
+			synctest.Sleep(3 * delayedAfter)
 			mu.Lock()
 			defer mu.Unlock()
 			if !slices.Equal(reports, want) {

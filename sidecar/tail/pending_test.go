@@ -127,8 +127,7 @@ func TestLinesOfABusyLogShareAStore(t *testing.T) {
 			stored = append(stored, len(h.Stored())-1)
 			time.Sleep(100 * time.Millisecond)
 		}
-		time.Sleep(storeEvery - 100*time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(storeEvery - 100*time.Millisecond)
 		if got, want := append(stored, len(h.Stored())-1), []int{1, 1, 1, 4, 4, 4, 7, 7, 8}; !slices.Equal(got, want) {
 			t.Errorf("lines stored after each write and at the end: %v, want %v", got, want)
 		}
@@ -141,8 +140,7 @@ func TestABusyLogIsReadBetweenStores(t *testing.T) {
 		write, stop := h.runWithEvents()
 		write("a")
 		write("b")
-		time.Sleep(gather)
-		synctest.Wait()
+		synctest.Sleep(gather)
 		h.truncate()
 		stop()
 		if got := ingesttest.Bodies(h.Stored())[1:]; !slices.Equal(got, []string{"a", "b"}) {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -41,13 +42,13 @@ func TestManifestsRunACoreAndASidecar(t *testing.T) {
 	awaitCore(core)
 	core[0].expectMessages("initialized", sent...)
 
-	for i := len(core) - 1; i >= 0; i-- { // a rolling update
+	for i, c := range slices.Backward(core) { // a rolling update
 		k.route(gatewayService, core[(i+1)%len(core)])
-		core[i].child.Stop()
-		sent = append(sent, "without-"+core[i].name)
+		c.child.Stop()
+		sent = append(sent, "without-"+c.name)
 		post(t, app.host, podInput, sent[len(sent)-1])
-		k.start(core[i])
-		core[i].awaitReady()
+		k.start(c)
+		c.awaitReady()
 	}
 	awaitCore(core)
 	core[0].expectMessages("updated", sent...)

@@ -25,8 +25,7 @@ func mustSucceed(t *testing.T, err error) {
 
 // pass lets virtual time go by, and waits for what was due at its end.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func producer(t *testing.T, c *client.Client, o client.ProducerOptions) *client.Producer {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -33,9 +34,7 @@ func TestTablesInPages(t *testing.T) {
 				continue
 			}
 			seen = string(text)
-			for name, value := range got {
-				all[name] = value
-			}
+			maps.Copy(all, got)
 			first += len(got)
 			if first >= len(table)-1 { // as Java clients do
 				break

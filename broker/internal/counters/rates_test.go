@@ -48,8 +48,7 @@ func TestDays(t *testing.T) {
 		defer stop()
 		go func() { _ = r.Run(ctx) }()
 		for day, want := range [][2]int64{{0, 0}, {1, 0}, {3, 1}, {6, 3}} {
-			time.Sleep(12 * time.Hour)
-			synctest.Wait()
+			synctest.Sleep(12 * time.Hour)
 			if last, previous := r.Midnights(); last.Stored != want[0] || previous.Stored != want[1] {
 				t.Errorf("on day %d the midnights had %d and %d, want %d", day, last.Stored, previous.Stored, want)
 			}

@@ -235,8 +235,7 @@ func TestSnapshotOfARunIsARollbackOnlyIfItLacksMessages(t *testing.T) {
 				for range 8 {
 					post(t, s.network, edge, "x")
 				}
-				time.Sleep(time.Minute)
-				synctest.Wait()
+				synctest.Sleep(time.Minute)
 			}
 			postToAllQueues()
 			snapshot := backupOf(t, dir)

@@ -40,8 +40,7 @@ func askControl(n *nodetest.Node, method, path string) *httptest.ResponseRecorde
 // expectProblems checks that after some virtual time a node is ready, and has exactly the problems with these codes.
 func expectProblems(t *testing.T, n *nodetest.Node, after time.Duration, want, reason string) {
 	t.Helper()
-	time.Sleep(after)
-	synctest.Wait()
+	synctest.Sleep(after)
 	var r monitor.Report
 	must(t, json.Unmarshal(askControl(n, http.MethodGet, "/v1/status").Body.Bytes(), &r))
 	if codes(&r) != want || (r.Status == "ok") != (want == "") || !strings.Contains(r.Reason, reason) {

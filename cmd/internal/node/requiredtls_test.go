@@ -96,7 +96,7 @@ func TestListenersAcceptOnlyCertificatesFromTheClientCA(t *testing.T) {
 			"roles=namesrv,broker,sidecar,controller", "gateway.listen=127.0.0.1:443", "controller.peer_listen=127.0.0.1:0",
 			"sidecar.inputs.mqtt.listen=127.0.0.1:1883", "sidecar.inputs.mqtt.topic_map=[{filter: '#', topic: demo}]", "sidecar.inputs.syslog.tcp=127.0.0.1:6514",
 		}
-		for _, key := range strings.Fields("namesrv broker controller gateway sidecar.inputs.rocketmq sidecar.inputs.http sidecar.inputs.mqtt sidecar.inputs.syslog") {
+		for key := range strings.FieldsSeq("namesrv broker controller gateway sidecar.inputs.rocketmq sidecar.inputs.http sidecar.inputs.mqtt sidecar.inputs.syslog") {
 			settings = append(settings, key+".tls="+section)
 		}
 		n := nodetest.Start(t, network, t.TempDir(), settings...)
@@ -182,7 +182,7 @@ func TestANodeReachesItsOwnListeners(t *testing.T) {
 			s := newGatewaySite(t)
 			own := fixture.Issue(t, newAuthority(t, "public"), x509.Certificate{DNSNames: []string{"core.example.com"}, ExtKeyUsage: forServers})
 			settings := []string{s.gateway(443)}
-			for _, listener := range strings.Fields(listeners) {
+			for listener := range strings.FieldsSeq(listeners) {
 				settings = append(settings, listener+".tls="+tlsKeys(own, "client_ca: "+newAuthority(t, "clients").Cert))
 			}
 			core := nodetest.Start(t, s.network, t.TempDir(), settings...)

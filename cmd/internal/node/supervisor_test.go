@@ -102,7 +102,6 @@ func TestStopIsBounded(t *testing.T) {
 		if took := time.Since(began); took != 70*time.Second {
 			t.Errorf("took %s", took)
 		}
-		time.Sleep(time.Hour) // let the task finish, so that no goroutine is left
-		synctest.Wait()
+		synctest.Sleep(time.Hour) // let the task finish, so that no goroutine is left
 	})
 }

@@ -107,8 +107,7 @@ func TestFullDisk(t *testing.T) {
 			}
 		}
 		fsys.SetHook(nil)
-		time.Sleep(retryDelay)
-		synctest.Wait()
+		synctest.Sleep(retryDelay)
 		if st.Err() != nil || saved(t, dir) != current(st) {
 			t.Errorf("no recovery: %v, %s", st.Err(), saved(t, dir))
 		}

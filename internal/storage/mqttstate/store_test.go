@@ -110,8 +110,7 @@ func TestChangesAreWrittenWithoutSync(t *testing.T) {
 		stop := run(t, st)
 		w := newWorkload(st, 1)
 		w.change(10)
-		time.Sleep(commitDelay)
-		synctest.Wait()
+		synctest.Sleep(commitDelay)
 		if got := saved(t, cutPower(t, fsys, 0)); got != current(st) {
 			t.Errorf("after the delay: %s", got)
 		}
@@ -135,8 +134,7 @@ func TestOnlyMessagesAgeDuringDowntime(t *testing.T) {
 			s.Enqueue(Delivery{Message: &Message{Expires: time.Now().Add(lifetime)}, QoS: 1})
 			s.Disconnect(time.Hour)
 			must(t, st.Sync(t.Context()))
-			time.Sleep(uptime)
-			synctest.Wait()
+			synctest.Sleep(uptime)
 
 			data, now := readFile(t, dir), time.Now().Add(downtime)
 			loaded, _, err := readState(bytes.NewReader(data), int64(len(data)), now)

@@ -26,8 +26,7 @@ func TestRecordsThatNobodyWaitsForAreFlushed(t *testing.T) {
 		}
 		check := func() {
 			t.Helper()
-			time.Sleep(3 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(3 * time.Millisecond)
 			if got := s.afterPowerCut(t, 1); s.Log.Flushed() != s.Log.End() || !slices.Equal(got, want) {
 				t.Fatalf("flushed %d of %d; a power cut leaves %q, want %q", s.Log.Flushed(), s.Log.End(), got, want)
 			}

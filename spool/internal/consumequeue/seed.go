@@ -3,6 +3,7 @@ package consumequeue
 import (
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/seed"
@@ -27,9 +28,7 @@ func (s *Store) SeedTrailer(start int64) (seed.Trailer, error) {
 			t.Queues = append(t.Queues, seed.Bounds{Position: seed.Position{Topic: q.Topic(), Queue: q.id, Offset: first}, End: end})
 		}
 	}
-	for topic, at := range s.Tombstones() {
-		t.Tombstones[topic] = at
-	}
+	maps.Copy(t.Tombstones, s.Tombstones())
 	return t, nil
 }
 

@@ -82,8 +82,7 @@ func (s *slave) follow(steps ...func()) error {
 	o := s.o
 	stop := background(s.t, func(ctx context.Context) error { return Follow(ctx, o) })
 	for _, step := range append(steps, func() {}) {
-		time.Sleep(2*pollInterval + time.Second/2)
-		synctest.Wait()
+		synctest.Sleep(2*pollInterval + time.Second/2)
 		s.locked(step)
 	}
 	if err := stop(); !errors.Is(err, context.Canceled) {

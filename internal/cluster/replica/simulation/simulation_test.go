@@ -218,8 +218,7 @@ func (s *simulation) await(what string, holds func() bool) bool {
 // pass lets time pass, and checks the in-sync set at intervals. It returns false if the seed has failed.
 func (s *simulation) pass(d time.Duration) bool {
 	for ; d > 0 && !s.failed(); d -= checkInterval {
-		time.Sleep(checkInterval)
-		synctest.Wait()
+		synctest.Sleep(checkInterval)
 		s.checkInSyncSet()
 		s.watchMaster()
 	}
