@@ -8,6 +8,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -150,15 +152,17 @@ func (s lateSubscriber) command(flags ...string) []string {
 
 // readUpTo returns the lines before a last one.
 func (s lateSubscriber) readUpTo(t *testing.T, last string) []string {
-	reader := startServer(t, func() error { return nil }, s.command()...)
+	file := filepath.Join(t.TempDir(), "lines") // of a child's own output, only the end is kept
+	reader := startServer(t, func() error { return nil }, append([]string{"sh", "-c", `exec "$@" >"$0"`, file}, s.command()...)...)
 	defer reader.Kill()
-	await(t, func() error {
-		if !strings.Contains(reader.Output(), last+"\n") {
+	var text []byte
+	await(t, func() (err error) {
+		if text, err = os.ReadFile(file); err == nil && !strings.Contains(string(text), last+"\n") {
 			return fmt.Errorf("%q has not arrived", last)
 		}
-		return nil
+		return err
 	})
-	return strings.Split(reader.Output(), "\n")
+	return strings.Split(string(text), "\n")
 }
 
 // reported returns the number in the problem whose cause matches a pattern, or 0.
