@@ -5,7 +5,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
