@@ -65,7 +65,7 @@ func (c *Call) selectsByContent() (topics string, found bool) {
 
 // shownBody returns the start of the call's body for a log, marked if it may repeat a message.
 func (c *Call) shownBody() string {
-	start := fmt.Sprintf("%.200s", c.Body)
+	start := fmt.Sprintf("%.200s", string(c.Body))
 	if _, found := c.selectsByContent(); found {
 		return redact.Quote(start)
 	}
