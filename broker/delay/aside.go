@@ -63,13 +63,15 @@ func (s *Scheduler) SetAside(m *message.Message) error {
 	if level > 0 {
 		level = min(level, s.o.Levels.Max())
 		err = readdress(m, message.TopicSchedule, int32(level-1), message.PropertyDelay, int64(level))
-		m.Properties = s.o.appendMark(m.Properties, propertyWaitsSince, s.o.Now().UnixMilli())
+		clocks := s.o.readClocks()
+		m.Properties = s.o.appendMark(m.Properties, propertyWaitsSince, clocks.millis(), clocks)
 		return err
 	}
 	if err != nil || !a.wantsTimer() {
 		return err
 	}
-	now := s.o.Now().UnixMilli()
+	clocks := s.o.readClocks()
+	now := clocks.millis()
 	deliver, err := a.time(now)
 	if err == nil {
 		err = s.checkTime(&a, deliver, now)
@@ -79,7 +81,7 @@ func (s *Scheduler) SetAside(m *message.Message) error {
 	}
 	err = readdress(m, message.TopicWheelTimer, 0, message.PropertyTimerOutMillis, outOf(deliver, a.recall))
 	if a.relative() {
-		m.Properties = s.o.appendMark(m.Properties, duetime.PropertyNotBefore, deliver)
+		m.Properties = s.o.appendMark(m.Properties, duetime.PropertyNotBefore, deliver, clocks)
 	}
 	return err
 }

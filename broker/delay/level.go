@@ -73,7 +73,8 @@ func (l *level) shrink() {
 func (l *level) step(ctx context.Context) (rest time.Duration, err error) {
 	at := l.at.Load()
 	anew, wanted := l.room.asked()
-	now := l.o.Now().UnixMilli()
+	clocks := l.o.readClocks()
+	now := clocks.millis()
 	upTo := now + l.lag
 	if wanted {
 		upTo = math.MaxInt64
@@ -90,7 +91,7 @@ func (l *level) step(ctx context.Context) (rest time.Duration, err error) {
 			next = last
 			break
 		}
-		due := l.dueOf(&m, now)
+		due := l.dueOf(&m, clocks)
 		l.lag = max(m.StoreTimestamp+l.wait.Milliseconds()-due, 0)
 		moves := wanted && m.PhysicalOffset < anew
 		if due > now && !moves {
@@ -100,7 +101,7 @@ func (l *level) step(ctx context.Context) (rest time.Duration, err error) {
 		}
 		last = m.QueueOffset + 1
 		if due > now {
-			l.toTimer(&m, due)
+			l.toTimer(&m, due, clocks)
 		} else if !l.ripen(&m) {
 			continue
 		}
@@ -175,13 +176,13 @@ func decodeAll(messages []message.Message, buf []byte) ([]message.Message, error
 }
 
 // dueOf is when a message is due, ms since 1970.
-func (l *level) dueOf(m *message.Message, now int64) int64 {
-	due := m.StoreTimestamp + l.wait.Milliseconds()
-	since, sameBoot := l.o.marked(m.Properties, propertyWaitsSince)
+func (l *level) dueOf(m *message.Message, clocks reading) int64 {
+	now, due := clocks.millis(), m.StoreTimestamp+l.wait.Milliseconds()
+	since, sameBoot := clocks.marked(m.Properties, propertyWaitsSince)
 	if sameBoot && max(since-m.StoreTimestamp, m.StoreTimestamp-since) >= stepMillis {
 		return since + l.wait.Milliseconds()
 	}
-	if later, ok := l.o.resumedDue(m, propertyWaitsSince, due); ok {
+	if later, ok := l.o.resumedDue(m, propertyWaitsSince, due, clocks); ok {
 		return later
 	}
 	if m.StoreTimestamp <= now {
@@ -229,11 +230,11 @@ func (n *senders) home(o *Options, m *message.Message) bool {
 }
 
 // toTimer has a message wait on by the timer, when its place in the log has to go.
-func (l *level) toTimer(m *message.Message, due int64) {
+func (l *level) toTimer(m *message.Message, due int64, now reading) {
 	from := len(l.props)
 	l.props = appendLevel(l.props, m.Properties, l.number)
 	l.props = message.AppendProperty(l.props, message.PropertyTimerOutMillis, strconv.FormatInt(outOf(due, false), 10))
-	m.Properties = l.o.appendMark(l.props[from:len(l.props):len(l.props)], duetime.PropertyNotBefore, due)
+	m.Properties = l.o.appendMark(l.props[from:len(l.props):len(l.props)], duetime.PropertyNotBefore, due, now)
 	m.Topic, m.QueueID = message.TopicWheelTimer, 0
 }
 

@@ -41,37 +41,47 @@ func isStepProperty(name []byte) bool {
 	return string(name) == duetime.PropertyNotBefore || string(name) == propertyWaitsSince || string(name) == propertyFirstOut
 }
 
+// A reading is one moment by both clocks. Dates are compared only if they come from one reading, because the wall clock
+// may be stepped between two.
+type reading struct{ monotonic, wall time.Time }
+
+func (o *Options) readClocks() reading {
+	monotonic := time.Now() // first, so that a pause cannot look like a step forward
+	return reading{monotonic, o.Now()}
+}
+
+func (r reading) millis() int64 { return r.wall.UnixMilli() }
+
 // appendMark appends a property with the monotonic time of a date in ms since 1970. Without space for it, the wall clock decides.
-func (o *Options) appendMark(props []byte, name string, millis int64) []byte {
+func (o *Options) appendMark(props []byte, name string, millis int64, now reading) []byte {
 	if !o.Monotonic || len(props) > message.MaxPropertiesLen-roomForWait-roomForMark {
 		return props
 	}
-	now := time.Now() // read first, so that a pause cannot look like a step forward
-	return message.AppendProperty(props, name, duetime.Mark(now.Add(time.UnixMilli(millis).Sub(o.Now()))))
+	return message.AppendProperty(props, name, duetime.Mark(now.monotonic.Add(time.UnixMilli(millis).Sub(now.wall))))
 }
 
-// marked returns the time in such a property by the present wall clock, in ms since 1970. ok is false unless it is of this boot.
-func (o *Options) marked(props []byte, name string) (millis int64, ok bool) {
+// marked returns the time in such a property by the reading's wall clock, in ms since 1970. ok is false unless it is of this boot.
+func (r reading) marked(props []byte, name string) (millis int64, ok bool) {
 	value, ok := message.Property(props, name)
 	if !ok {
 		return 0, false
 	}
 	at, ok := duetime.MarkedEnd(value)
-	return o.Now().Add(time.Until(at)).UnixMilli(), ok
+	return r.wall.Add(at.Sub(r.monotonic)).UnixMilli(), ok
 }
 
 // resumedDue returns the end of a relative delay by the present wall clock, if it began in a boot whose dates that clock
 // cannot place; see spool.Spool.TimeLeft. The named property has its mark, and due is its end by the clock of that boot.
-func (o *Options) resumedDue(m *message.Message, name string, due int64) (millis int64, ok bool) {
+func (o *Options) resumedDue(m *message.Message, name string, due int64, now reading) (millis int64, ok bool) {
 	mark, ok := message.Property(m.Properties, name)
 	if !ok {
 		return 0, false
 	}
 	left, ok := o.Spool.TimeLeft(duetime.MarkedBoot(mark), time.UnixMilli(due))
-	millis = o.Now().Add(left).UnixMilli()
+	millis = now.wall.Add(left).UnixMilli()
 	// A power cut takes up to an hour from the running time, but no delay lasts longer than if it began at the start.
 	if _, copied := message.Property(m.Properties, propertyRolledFrom); !copied {
-		millis = min(millis, o.Now().Add(-time.Since(o.opened)).UnixMilli()+due-m.StoreTimestamp)
+		millis = min(millis, now.wall.Add(o.opened.Sub(now.monotonic)).UnixMilli()+due-m.StoreTimestamp)
 	}
 	return millis, ok
 }
@@ -111,19 +121,19 @@ func (p postponed) marker(marksOf marker) marker {
 
 // postpone gives m a new due time if its delay is not over, and reports whether it has.
 func (t *timer) postpone(m *message.Message, u timerlog.Unit) bool {
-	due, sameBoot := t.o.marked(m.Properties, duetime.PropertyNotBefore)
+	now := t.o.readClocks()
+	due, sameBoot := now.marked(m.Properties, duetime.PropertyNotBefore)
 	resumed := false
 	if !sameBoot {
-		due, resumed = t.o.resumedDue(m, duetime.PropertyNotBefore, u.Due)
+		due, resumed = t.o.resumedDue(m, duetime.PropertyNotBefore, u.Due, now)
 	}
-	now := t.o.Now().UnixMilli()
-	if (!sameBoot && !resumed) || due <= now+roundingMillis {
+	if (!sameBoot && !resumed) || due <= now.millis()+roundingMillis {
 		return false
 	}
 	props := duetime.Unrolled(m.Properties)
 	if resumed {
 		props = message.AppendPropertiesWithout(nil, props, duetime.PropertyNotBefore)
-		props = duetime.AppendMark(props, time.Now().Add(time.Duration(due-now)*time.Millisecond))
+		props = duetime.AppendMark(props, now.monotonic.Add(time.Duration(due-now.millis())*time.Millisecond))
 	}
 	m.Properties = retimed(props, due)
 	return true
@@ -138,11 +148,11 @@ type prolonged struct {
 }
 
 // earlierDue returns the true due time of a waiting message, if that is earlier than its unit's.
-func (t *timer) earlierDue(props []byte, stored int64, u timerlog.Unit) (due int64, ok bool) {
+func (t *timer) earlierDue(props []byte, stored int64, u timerlog.Unit, now reading) (due int64, ok bool) {
 	const earliest = 2 // for which outOf is positive
-	due, ok = t.o.marked(props, duetime.PropertyNotBefore)
+	due, ok = now.marked(props, duetime.PropertyNotBefore)
 	if !ok {
-		due, ok = t.restartedDue(props, stored, u)
+		due, ok = t.restartedDue(props, stored, u, now.millis())
 	}
 	due = max(due, earliest)
 	return due, ok && t.o.Monotonic && !u.Recall && due < u.Due-stepMillis
@@ -150,9 +160,8 @@ func (t *timer) earlierDue(props []byte, stored int64, u timerlog.Unit) (due int
 
 // restartedDue returns the end of a duration if it began now. ok is true only if another boot or host has stored the
 // message by a clock that was ahead, as a master does until it is replaced for that.
-func (t *timer) restartedDue(props []byte, stored int64, u timerlog.Unit) (due int64, ok bool) {
+func (t *timer) restartedDue(props []byte, stored int64, u timerlog.Unit, now int64) (due int64, ok bool) {
 	_, relative := message.Property(props, duetime.PropertyNotBefore)
-	now := t.o.Now().UnixMilli()
 	if !relative || stored-now < nodeclock.Tolerance.Milliseconds() || !t.o.Spool.Clock().Read().Wall.Confirmed {
 		return 0, false
 	}
@@ -166,7 +175,7 @@ func (t *timer) restartedDue(props []byte, stored int64, u timerlog.Unit) (due i
 }
 
 func (t *timer) noteIfProlonged(v *message.View, u timerlog.Unit) {
-	_, ok := t.earlierDue(v.Properties(), v.StoreTimestamp(), u)
+	_, ok := t.earlierDue(v.Properties(), v.StoreTimestamp(), u, t.o.readClocks())
 	if ok {
 		t.prolonged.before = max(t.prolonged.before, v.PhysicalOffset()+1)
 	}
@@ -210,14 +219,15 @@ func (t *timer) findProlonged() (more bool, err error) {
 // shorten gives the copy of a prolonged message its true due time. A recall acts only at its own time, so a message
 // that shares that with one keeps it, and loses its mark.
 func (t *timer) shorten(m *message.Message, u timerlog.Unit) error {
-	due, ok := t.earlierDue(m.Properties, m.StoreTimestamp, u)
+	now := t.o.readClocks()
+	due, ok := t.earlierDue(m.Properties, m.StoreTimestamp, u, now)
 	if !ok {
 		return nil
 	}
 	err := t.loadRecalled()
 	m.Properties = message.AppendPropertiesWithout(nil, m.Properties, duetime.PropertyNotBefore)
 	if !t.prolonged.recalled[u.Due] && !t.recalls.has(m, u.Due) {
-		m.Properties = retimed(t.o.appendMark(m.Properties, duetime.PropertyNotBefore, due), due)
+		m.Properties = retimed(t.o.appendMark(m.Properties, duetime.PropertyNotBefore, due, now), due)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -88,6 +89,37 @@ func testStepChangesNoDelay(t *testing.T, step time.Duration, when string, edge 
 	}
 	if s.Figures().Waiting != 0 {
 		t.Errorf("the figures are %+v", s.Figures())
+	}
+}
+
+// The clock is stepped after each of its readings in turn, while messages are accepted and while they wait.
+func TestStepBetweenTwoReadingsChangesNoDelay(t *testing.T) {
+	for _, step := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
+		for after, stepped := int64(1), true; stepped; after++ {
+			fixture.Bubble(t, func(t *testing.T) {
+				var h hostclock.Host
+				var left atomic.Int64 // readings until the step
+				now := func() time.Time {
+					read := h.Now()
+					if left.Add(-1) == 0 {
+						h.Set(step)
+					}
+					return read
+				}
+				s := start(t, t.TempDir(), func(o *Options, so *spool.Options) { o.Now, o.Monotonic, so.Clock = now, true, h.Restart() })
+				synctest.Wait()
+				left.Store(after)
+				s.send(mail("a", message.PropertyDelay, "2"), in(5*time.Second, "b"))
+				synctest.Sleep(2 * time.Second)
+				stepped = left.Swap(0) <= 0
+				synctest.Sleep(2900 * time.Millisecond)
+				early := bodies(s.came())
+				synctest.Sleep(200 * time.Millisecond)
+				if all := bodies(s.came()); len(early) > 0 || len(all) != 2 {
+					t.Errorf("step of %v after reading %d: %q came early, and %q in all", step, after, early, all)
+				}
+			})
+		}
 	}
 }
 
