@@ -75,7 +75,7 @@ func TestRates(t *testing.T) {
 		topic := table.Topic("t")
 		for second := range 26 * 3600 {
 			topic.Stored.Add(10, 1000, 5)
-			time.Sleep(time.Second)
+			synctest.Sleep(time.Second) // a sample in the middle of Add would have only some of its counts
 			if second != 30 && second != 3000 && second != 26*3600-1 {
 				continue
 			}
@@ -93,7 +93,6 @@ func TestRates(t *testing.T) {
 		if hours := float64(day.Day.Sum) / 36000; hours < 21 || hours > 24 {
 			t.Errorf("the last day has %.1f hours", hours)
 		}
-		synctest.Wait() // for the sample of this second
 		if n := len(topic.Stored.past); n > 22 {
 			t.Errorf("the past of a busy topic has %d parts", n)
 		}
