@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"regexp"
+	"strings"
 
 	"github.com/sluicemq/sluice/test/harness"
 )
@@ -56,6 +57,12 @@ func (s *scenario) operateAutomaticGroup() {
 	s.record(voters[0].endpoint("new controller"), http.StatusOK, "GET /v1/controller", "")
 	s.request(controller, http.StatusOK, "POST /v1/controller/init", "")
 	master, slaves := awaitInSync(s.t, brokers)
+	if s.version == current { // a release is only observed with fewer fields before then
+		await(s.t, "the slave's copy of the master's topics and groups", func() bool {
+			status := slaves[0].endpoint("slave").expect(http.StatusOK, "GET /v1/status", "")
+			return strings.Contains(status, `"system_topics"`) && strings.Contains(status, `"system_groups"`)
+		})
+	}
 
 	s.recordHealthy(func() {
 		for listener, role := range map[endpoint]string{master.endpoint("master"): "/v1/replica", slaves[0].endpoint("slave"): "/v1/replica", controller: "/v1/controller"} {
