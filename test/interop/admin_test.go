@@ -104,7 +104,7 @@ var adminDiffers = map[string][]string{
 	"topicList -n NS": {"-BenchmarkTest", "-RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC", "-RMQ_SYS_ROCKSDB_TRANS_OP_HALF_TOPIC",
 		"-rmq_sys_REVIVE_LOG_DefaultCluster", "-rmq_sys_SYNC_BROKER_MEMBER_broker-a"},
 	// Other defaults, and a key that only older releases have.
-	"getBrokerConfig -n NS -b BROKER": {"+diskMaxUsedSpaceRatio = 0", "+filterServerNums = 0", "+flushDiskType = SYNC_FLUSH", "+transactionCheckMax = 15"},
+	"getBrokerConfig -n NS -b BROKER": {"+diskMaxUsedSpaceRatio = 0", "+filterServerNums = 0", "+flushDiskType = SYNC_FLUSH", "+transactionCheckMax = 127"},
 }
 
 // Apache's mqadmin against its own servers and ours, in the same state and with a consumer

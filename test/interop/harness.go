@@ -186,7 +186,7 @@ func startSluiceAt(t *testing.T, dir string) *cluster {
 	config := writeConfig(t, dir, "broker.yaml", fmt.Sprintf(`
 roles: [broker]
 data: %s
-broker: {listen: %s, namesrv: [%s], flush: sync, store: {segment: 64MiB}, transactions: {timeout: 1s, check_interval: 1s}}
+broker: {listen: %s, namesrv: [%s], flush: sync, store: {segment: 64MiB}, transactions: {timeout: 1s, check_interval: 1s, max_checks: 127}}
 `, filepath.Join(dir, "broker"), broker, namesrv))
 	c := &cluster{namesrv: namesrv}
 	c.restart = func(t *testing.T) *process {
