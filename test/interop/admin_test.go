@@ -97,8 +97,12 @@ deleteTopic -n NS -c DefaultCluster -t T2`
 // adminDiffers are the commands whose output differs on purpose: the lines that only
 // Apache's servers bring about, after "-", and those that only ours do, after "+".
 var adminDiffers = map[string][]string{
-	// What the exporter still reads, and what explains a group's missing or double messages.
+	// What the exporter still reads, what explains a group's missing or double messages, and the memory budget.
 	"~brokerStatus -n NS -b BROKER": {"+brokerVersion : 0", "+duplicateClientIds : 0", "+getTransferedTps : 0", "+groupSubscriptionConflicts : 0",
+		"+memoryEvictions_decoding : 0", "+memoryEvictions_input : 0", "+memoryEvictions_output : 0", "+memoryEvictions_spare : 0", "+memoryEvictions_staging : 0",
+		"+memoryLimit_decoding : 0", "+memoryLimit_input : 0", "+memoryLimit_output : 0", "+memoryLimit_spare : 0", "+memoryLimit_staging : 0",
+		"+memoryUsed_decoding : 0", "+memoryUsed_input : 0", "+memoryUsed_output : 0", "+memoryUsed_spare : 0", "+memoryUsed_staging : 0",
+		"+memoryWaits_decoding : 0", "+memoryWaits_input : 0", "+memoryWaits_output : 0", "+memoryWaits_spare : 0", "+memoryWaits_staging : 0",
 		"+transactionsGivenUp : 0", "+transactionsLost : 0", "+transactionsOpen : 0"},
 	// The topics of parts that we do without.
 	"topicList -n NS": {"-BenchmarkTest", "-RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC", "-RMQ_SYS_ROCKSDB_TRANS_OP_HALF_TOPIC",
