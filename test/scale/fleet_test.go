@@ -51,9 +51,10 @@ func TestFleet(t *testing.T) {
 	core.Stop()
 	draining.Go(func() { results = workers.run(fleetStep{Backlog: 2 * backlog}) })
 	core.start()
-	core.measure("all return after a restart, and drain", draining.Wait)
+	core.measure("all return after a restart, and drain", func() { core.weather(draining.Wait) })
 	note(t, "from the stop until all have drained and reported", "3m", "%s", short(time.Since(stopped)))
 	noteDrain(t, results)
+	noteReturn(t, results)
 
 	checkStoredOnce(ctx, t, operator, size, 2*backlog)
 	listed, err := fleet.Caller(func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
