@@ -189,21 +189,3 @@ func TestAPipeBuffersResponsesWithinTheSharedBound(t *testing.T) {
 		}
 	})
 }
-
-func TestHangingTargetsDelayOtherTunnelsOnlyForATurn(t *testing.T) {
-	fixture.Bubble(t, func(t *testing.T) {
-		s, began := newSite(t).gateway, time.Now()
-		var ends []func()
-		for range maxOpening + 1 {
-			ends = append(ends, s.awaitTurn())
-		}
-		waited := time.Since(began)
-		synctest.Wait()
-		for _, end := range ends {
-			end()
-		}
-		if waited != openingTurn || len(s.opening) != 0 {
-			t.Errorf("the last has waited for %v, and %d turns are left", waited, len(s.opening))
-		}
-	})
-}

@@ -31,18 +31,11 @@ import (
 const (
 	// defaultTunnels is the limit if the process's memory is unknown.
 	defaultTunnels = 16384
-	// Handshakes wait while maxOpening tunnels are being connected to their targets. Otherwise a fleet that returns at once
-	// would take the processors from those, until they time out. One counts for openingTurn at most, as its target may hang.
-	maxOpening  = 64
-	openingTurn = 500 * time.Millisecond
 	// connectTimeout bounds the check of a target and the connection to it. It is shorter than an edge's timeout,
 	// so that the edge learns the cause.
 	connectTimeout    = 3 * time.Second
 	nameServerStagger = 250 * time.Millisecond
 )
-
-// keepAlive finds vanished edges. Go's default of 15 s would cost an idle edge megabytes a day.
-var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Minute, Interval: time.Minute, Count: 5}
 
 // Options configure a Server.
 type Options struct {
@@ -83,7 +76,6 @@ type Server struct {
 	headerMemory   *semaphore.Weighted
 	loginHeaders   *semaphore.Weighted // headerMemory for tunnels that have not logged in
 	responses      *semaphore.Weighted // see sharedResponses
-	opening        chan struct{}       // a semaphore; see maxOpening
 	crowded        atomic.Bool         // see crowd
 	warnings       *rate.Limiter
 	counters
@@ -101,7 +93,7 @@ func NewServer(o Options) (*Server, error) {
 	s := &Server{
 		o: o, brokers: newDirectory(o), limit: cmp.Or(o.Budget.Conns(), defaultTunnels), loginHeaders: semaphore.NewWeighted(2 * maxHeader),
 		headerMemory: semaphore.NewWeighted(sharedHeaders), warnings: rate.NewLimiter(rate.Every(10*time.Second), 10),
-		responses: semaphore.NewWeighted(sharedResponses), opening: make(chan struct{}, maxOpening), crowd: crowd,
+		responses: semaphore.NewWeighted(sharedResponses), crowd: crowd,
 	}
 	if o.Authority != nil {
 		s.tables = newSurvey(o, s.brokers)
@@ -113,7 +105,7 @@ func NewServer(o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.listener = quietListener{listener}
+	s.listener = listener
 	return s, nil
 }
 
@@ -187,7 +179,6 @@ func (s *Server) serveTunnel(ctx context.Context, w http.ResponseWriter, r *http
 	t := &tunnel{gateway: s, visitor: httpguard.VisitorOf(r)}
 	t.login = t.visitor.Login
 	if admitted.id != nil {
-		defer s.awaitTurn()()
 		t.login.Leave()
 	}
 	t.ctx, t.cancel = admitted.bound(ctx)
@@ -234,17 +225,6 @@ func (s *Server) serveTunnel(ctx context.Context, w http.ResponseWriter, r *http
 }
 
 var serverWriteBuffers sync.Pool
-
-// awaitTurn waits until fewer than maxOpening tunnels are being opened, and adds one until end is called.
-func (s *Server) awaitTurn() (end func()) {
-	s.opening <- struct{}{}
-	late := time.AfterFunc(openingTurn, func() { <-s.opening })
-	return func() {
-		if late.Stop() {
-			<-s.opening
-		}
-	}
-}
 
 func (s *Server) enter() error {
 	s.mu.Lock()
@@ -378,15 +358,4 @@ func (s *Server) reach(ctx context.Context, address string, loggedIn bool) (net.
 		return nil, err
 	}
 	return ours, nil
-}
-
-// A quietListener applies keepAlive to its connections.
-type quietListener struct{ net.Listener }
-
-func (l quietListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetKeepAliveConfig(keepAlive) // fails if the peer has gone, which the first read reports
-	}
-	return conn, err
 }

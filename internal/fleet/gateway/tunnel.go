@@ -38,6 +38,9 @@ const (
 	linger = 5 * time.Second
 )
 
+// keepAlive finds vanished edges. Go's default of 15 s would cost an idle edge megabytes a day.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Minute, Interval: time.Minute, Count: 5}
+
 var errMalformed = errors.New("malformed frame from the edge")
 
 // A tunnel passes frames between an edge and a server.
@@ -69,6 +72,9 @@ func (t *tunnel) start(ws *websocket.Conn) {
 	t.toServer = timedWriter{t.server, t.server.SetWriteDeadline}
 	if blocks, deltas := blocksIn(ws); blocks {
 		t.compress(deltas)
+	}
+	if tcp, ok := t.visitor.Conn.(*net.TCPConn); ok {
+		_ = tcp.SetKeepAliveConfig(keepAlive) // fails if the peer has gone, which the first read reports
 	}
 	t.login.OnEvict(t.cancel)
 	context.AfterFunc(t.ctx, t.close)

@@ -3,6 +3,7 @@ package prelogin
 import (
 	"context"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -66,6 +67,14 @@ func (e *Entry) await(stop <-chan struct{}) {
 	case <-e.granted:
 	case <-stop:
 	}
+	runtime.Gosched() // returns after the goroutines that are ready have run
+	e.update(e.startedLocked)
+}
+
+func (e *Entry) startedLocked() {
+	if e.table.starting == e {
+		e.table.starting = nil
+	}
 }
 
 func (e *Entry) awaitBulkSlot(stop <-chan struct{}) {
@@ -87,12 +96,12 @@ func (e *Entry) list() *[]*Entry { return &e.table.lists[min(e.stage, firstFligh
 
 func (e *Entry) linkLocked(s stage) {
 	e.stage, e.since = s, time.Now()
-	e.source.byStage[s]++
+	e.table.resizeLocked(e.source, s, 1)
 	*e.list() = append(*e.list(), e)
 }
 
 func (e *Entry) unlinkLocked() {
-	e.source.byStage[e.stage]--
+	e.table.resizeLocked(e.source, e.stage, -1)
 	i := slices.Index(*e.list(), e)
 	if i == 0 { // as is usual for an eviction
 		(*e.list())[0], *e.list() = nil, (*e.list())[1:]
@@ -108,6 +117,7 @@ func (e *Entry) moveLocked(s stage) {
 
 func (e *Entry) removeLocked() {
 	e.left.Store(true)
+	e.startedLocked()
 	e.unlinkLocked()
 	e.source.total--
 	if e.source.total == 0 {

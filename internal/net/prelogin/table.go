@@ -5,6 +5,10 @@
 // A connection is cheap until it begins TLS or HTTP, for which it needs a slot. Before its login, a client on a slow
 // link looks like one that stalls. So nothing is closed while there is space, a slot is safe for a grace period, and
 // the connections that yield first are those of the largest class: the same source, at the same stage.
+//
+// A handshake is expensive, and wasted unless it ends before its client gives up. So slots are given out one at a time,
+// each after the process has done the work that was ready. When thousands connect at once, they thus wait here, where
+// that costs nothing and the newest comes first. They do not wait in the kernel's queue, which yields the oldest.
 package prelogin
 
 import (
@@ -16,6 +20,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -26,6 +31,8 @@ const (
 	entriesPerSlot = 8
 	// grace is the time for one round trip while others wait.
 	grace = 3 * time.Second
+	// maxWait is the time after which a waiting client has too little of an edge's 10 s left for its handshake.
+	maxWait = 7 * time.Second
 	// A connection that has sent bulkBytes also needs one of bulkSlots, because TLS buffers messages of up to 256 KiB.
 	bulkBytes = 24 << 10
 	bulkSlots = 16
@@ -61,21 +68,24 @@ type Table struct {
 	limit    int // of entries
 	slots    int
 	grace    time.Duration
+	maxWait  time.Duration
 	bulk     *Table
 
-	mu      sync.Mutex
-	sources map[sourceKey]*source
-	lists   [firstFlight + 1][]*Entry // connected, waiting and in a slot; each in the order of Entry.since
-	evicted []net.Conn                // for unlock
-	timer   *time.Timer               // ends a grace period; runs only while entries wait
+	mu       sync.Mutex
+	sources  map[sourceKey]*source
+	lists    [firstFlight + 1][]*Entry // connected, waiting and in a slot; each in the order of Entry.since
+	classes  []int                     // the number of classes without a slot, by size - 1; the last is not 0
+	starting *Entry                    // has got its slot, and is letting other goroutines run; no other gets one meanwhile
+	evicted  []net.Conn                // for unlock
+	timer    *time.Timer               // ends a grace period; runs only while entries wait
 }
 
 // New returns a table for a memory budget of size bytes. It applies while required reports that clients must log in.
 func New(size int64, required func() bool) *Table {
 	limit := max(fdlimit.Share(2*entriesPerSlot*int(min(size/budgetPerSlot, maxSlots)))/2, entriesPerSlot)
 	return &Table{
-		required: required, limit: limit, slots: limit / entriesPerSlot, grace: grace, sources: map[sourceKey]*source{},
-		bulk: &Table{slots: bulkSlots, grace: bulkGrace, sources: map[sourceKey]*source{}},
+		required: required, limit: limit, slots: limit / entriesPerSlot, grace: grace, maxWait: maxWait, sources: map[sourceKey]*source{},
+		bulk: &Table{slots: bulkSlots, grace: bulkGrace, maxWait: wake.Forever, sources: map[sourceKey]*source{}},
 	}
 }
 
@@ -130,16 +140,15 @@ func (t *Table) addLocked(key sourceKey, conn net.Conn) *Entry {
 // surplusLocked returns the entry that yields to a new one: the oldest of the largest class without a slot. If that
 // class is a queue, a slot yields instead where it can, so that new connections still get their chance in a flood.
 func (t *Table) surplusLocked() (victim *Entry) {
-	largest := 0
 	for _, list := range t.lists[:firstFlight] {
-		first := true
+		// A fleet has a class for each edge. Its oldest entries have given up, and its newest are about to send.
 		for _, e := range list {
-			// A fleet has a class for each edge. Its oldest entries have given up, and its newest are about to send.
-			size := e.classSize()
-			if size > largest || size == largest && first && e.since.Before(victim.since) {
-				victim, largest = e, size
+			if victim != nil && !e.since.Before(victim.since) {
+				break
 			}
-			first = first && size < largest
+			if e.classSize() == len(t.classes) {
+				victim = e
+			}
 		}
 	}
 	if victim == nil {
@@ -150,6 +159,27 @@ func (t *Table) surplusLocked() (victim *Entry) {
 		return cmp.Or(t.ofMajorityLocked(t.slots/2), victim)
 	}
 	return victim
+}
+
+// resizeLocked adds 1 or -1 to the size of a class.
+func (t *Table) resizeLocked(s *source, at stage, by int) {
+	s.byStage[at] += by
+	if at >= firstFlight {
+		return
+	}
+	size := s.byStage[at]
+	if size > len(t.classes) {
+		t.classes = append(t.classes, 0)
+	}
+	if size > 0 {
+		t.classes[size-1]++
+	}
+	if before := size - by; before > 0 {
+		t.classes[before-1]--
+	}
+	if last := len(t.classes) - 1; t.classes[last] == 0 {
+		t.classes = t.classes[:last]
+	}
 }
 
 // ofMajorityLocked returns the entry after the skip oldest of the class that has over half of the slots, or nil.
@@ -165,13 +195,16 @@ func (t *Table) ofMajorityLocked(skip int) *Entry {
 	return nil
 }
 
-// grantLocked gives free and overdue slots to the waiting entries of the smallest source. The newest comes first:
+// grantLocked gives a free or overdue slot to a waiting entry of the smallest source. The newest comes first:
 // in order of arrival, it would wait for the grace of all that stall, and get its slot after its client has given up.
 func (t *Table) grantLocked() {
 	if t.timer != nil {
 		t.timer.Stop()
 	}
-	for len(t.lists[waiting]) > 0 {
+	for len(t.lists[waiting]) > 0 && time.Since(t.lists[waiting][0].since) > t.maxWait {
+		t.lists[waiting][0].evictLocked()
+	}
+	if t.starting == nil && len(t.lists[waiting]) > 0 {
 		var next *Entry
 		for _, e := range slices.Backward(t.lists[waiting]) {
 			if next == nil || e.source.total < next.source.total {
@@ -185,6 +218,7 @@ func (t *Table) grantLocked() {
 			return
 		}
 		next.moveLocked(firstFlight)
+		t.starting = next
 		close(next.granted)
 	}
 }

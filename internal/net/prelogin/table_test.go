@@ -1,6 +1,8 @@
 package prelogin
 
 import (
+	"context"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
@@ -158,6 +160,66 @@ func TestAFleetOnManyAddressesLosesItsOldestConnection(t *testing.T) {
 		for i, s := range all { // the first ones have the slots
 			if s.closed.Load() != (i == table.slots) || s.locked {
 				t.Errorf("connection %d: closed %v, under the lock %v", i, s.closed.Load(), s.locked)
+			}
+		}
+	})
+}
+
+func TestASlotIsGivenOnlyAfterTheLastOneHasStarted(t *testing.T) {
+	table := newTable(4)
+	var entries []*Entry
+	for range 3 {
+		e := table.Enter(&socket{from: nat})
+		e.update(func() { e.moveLocked(waiting) })
+		entries = append(entries, e)
+	}
+	first, older, newer := entries[0], entries[1], entries[2]
+	for i, step := range []func(){func() {}, func() { first.update(first.startedLocked) }, newer.Leave} {
+		step()
+		if first.stage != firstFlight || (newer.stage == firstFlight) != (i > 0) || (older.stage == firstFlight) != (i > 1) {
+			t.Errorf("step %d: the stages are %d, %d and %d", i, first.stage, older.stage, newer.stage)
+		}
+	}
+}
+
+func TestNoHandshakeBeginsForAClientThatIsAboutToGiveUp(t *testing.T) {
+	for waited, wantSlot := range map[time.Duration]bool{maxWait: true, maxWait + time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			table, late := newTable(4), &socket{from: nat}
+			slow := table.Enter(&socket{from: nat})
+			slow.update(func() { slow.moveLocked(waiting) }) // a busy process does not get to run it
+			go table.Enter(late).AwaitSlot(t.Context(), late)
+			time.Sleep(waited)
+			slow.Leave()
+			if late.closed.Load() == wantSlot {
+				t.Errorf("after %v, the connection is closed: %t", waited, wantSlot)
+			}
+		})
+	}
+}
+
+func TestTheTableKnowsItsLargestClass(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 0))
+	synctest.Test(t, func(t *testing.T) {
+		table := newTable(4)
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		var entries []*Entry
+		for range 5000 {
+			e := table.Enter(&socket{from: netip.AddrFrom4([4]byte{192, 0, 2, byte(random.IntN(6))}).String()})
+			entries = append(entries, e)
+			switch e = entries[max(len(entries)-1-random.IntN(table.limit), 0)]; {
+			case random.IntN(2) == 0:
+				e.Leave()
+			case e.stage == connected:
+				e.AwaitSlot(ended, nil)
+			}
+			largest := 0
+			for _, s := range table.sources {
+				largest = max(largest, s.byStage[connected], s.byStage[waiting])
+			}
+			if len(table.classes) != largest {
+				t.Fatalf("the largest class has %d entries, but the sizes are counted as %v", largest, table.classes)
 			}
 		}
 	})
