@@ -2,7 +2,9 @@ package enroll
 
 import (
 	"crypto/ed25519"
+	"crypto/hmac"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -113,7 +115,7 @@ func (a *Authority) sign(template *x509.Certificate, key ed25519.PublicKey) ([][
 // that are FromEdge, and one for other clients, which verify that they have dialed one of the hosts.
 //
 // The first accepts only certificates that claim to be an edge's. The gateway verifies them later, so that it can say
-// what is wrong.
+// what is wrong. Its session tickets are valid at every gateway with this key, so edges resume across a restart.
 func (a *Authority) ServerConfigs(hosts []string) (edges, others *tls.Config, err error) {
 	key := newKey()
 	chain, err := a.sign(serverTemplate("Sluice gateway", hosts), publicOf(key))
@@ -126,7 +128,16 @@ func (a *Authority) ServerConfigs(hosts []string) (edges, others *tls.Config, er
 		}
 		return nil
 	}
+	edges.SetSessionTicketKeys([][32]byte{a.ticketKey()})
 	return edges, others, err
+}
+
+// ticketKey derives the key that seals session tickets. It reveals no recorded traffic, because TLS 1.3 exchanges new
+// keys also when it resumes. Whoever can derive it can sign any certificate too.
+func (a *Authority) ticketKey() [32]byte {
+	mac := hmac.New(sha256.New, a.key.Seed())
+	mac.Write([]byte("Sluice session tickets"))
+	return [32]byte(mac.Sum(nil))
 }
 
 func serverTemplate(name string, hosts []string) *x509.Certificate {

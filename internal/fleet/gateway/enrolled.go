@@ -18,6 +18,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -62,6 +63,9 @@ func (n *Network) openEnrolled(ctx context.Context, g endpoint, target string, q
 		}
 		g.tls = n.enrollment.configOf(credential, g)
 		conn, err = n.openTunnel(ctx, g, target, query)
+		if err != nil && prelogin.IsTLSFault(err) {
+			g.tls.ClientSessionCache.(*lastSession).Store(nil)
+		}
 		n.showCertificate(ctx, g, credential, err)
 		n.enrollment.member.Observe(ctx, credential, err)
 		if enroll.ReasonOf(err) != enroll.RenewalDue {
@@ -81,9 +85,27 @@ func (e *enrollment) configOf(c *enroll.Credential, g endpoint) *tls.Config {
 		e.credential, e.configs = c, map[string]*tls.Config{}
 	}
 	if e.configs[g.Address] == nil {
-		e.configs[g.Address] = link.Resuming(c.TLS)
+		e.configs[g.Address] = c.TLS.Clone()
+		e.configs[g.Address].ClientSessionCache = new(lastSession)
 	}
 	return e.configs[g.Address]
+}
+
+// A lastSession is the tls.ClientSessionCache for one gateway. crypto/tls deletes a session after any failed handshake.
+// This cache keeps it, or an edge that a busy gateway has turned away would return with a full handshake.
+type lastSession struct {
+	atomic.Pointer[tls.ClientSessionState]
+}
+
+func (l *lastSession) Get(string) (*tls.ClientSessionState, bool) {
+	session := l.Load()
+	return session, session != nil
+}
+
+func (l *lastSession) Put(_ string, session *tls.ClientSessionState) {
+	if session != nil {
+		l.Store(session)
+	}
 }
 
 // apply takes an application to the first gateway that completes a handshake.
