@@ -30,7 +30,7 @@ func Marshal(v any) ([]byte, error) { return appendValue(nil, v, false) }
 func MarshalFastjson(v any) ([]byte, error) { return appendValue(nil, v, true) }
 
 func appendValue(dst []byte, v any, fastjson bool) ([]byte, error) {
-	e := encoder{dst: dst, types: make(schema), fastjson: fastjson}
+	e := encoder{dst: dst, fastjson: fastjson}
 	if err := e.value(reflect.ValueOf(v)); err != nil {
 		return dst, fmt.Errorf("marshal %T: %w", v, err)
 	}
@@ -39,7 +39,6 @@ func appendValue(dst []byte, v any, fastjson bool) ([]byte, error) {
 
 type encoder struct {
 	dst      []byte
-	types    schema
 	fastjson bool
 }
 
@@ -175,7 +174,7 @@ func (e *encoder) table(v reflect.Value) error {
 
 // key returns the text of a map key, quoted if that is its form.
 func (e *encoder) key(k reflect.Value) (string, error) {
-	sub := encoder{types: e.types, fastjson: e.fastjson}
+	sub := encoder{fastjson: e.fastjson}
 	switch {
 	case k.Kind() == reflect.String || k.Kind() == reflect.Struct:
 	case k.CanInt() && e.fastjson:
@@ -192,7 +191,7 @@ func (e *encoder) key(k reflect.Value) (string, error) {
 func (e *encoder) object(v reflect.Value) error {
 	e.dst = append(e.dst, '{')
 	first := true
-	for _, f := range e.types.of(v.Type()).fields {
+	for _, f := range structTypeOf(v.Type()).fields {
 		fv, err := v.FieldByIndexErr(f.index)
 		if err != nil || f.omitEmpty && isEmpty(fv) || isNilPointer(fv) {
 			continue

@@ -23,7 +23,7 @@ func UnmarshalRequest(body []byte, v any) error {
 }
 
 func requestDecoder(size int) *decoder {
-	return &decoder{types: make(schema), limit: decodedLimit(size), maxString: maxRequestString}
+	return &decoder{limit: decodedLimit(size), maxString: maxRequestString}
 }
 
 func decodedLimit(size int) int {

@@ -3,11 +3,11 @@ package protocol
 import (
 	"reflect"
 	"strings"
+	"sync"
 )
 
-// A schema is what the JSON codec knows about the struct types it has met. One
-// lives as long as one Marshal or Unmarshal.
-type schema map[reflect.Type]*structType
+// structTypes has the *structType of each reflect.Type that the JSON codec has met.
+var structTypes sync.Map
 
 type structType struct {
 	fields   []structField
@@ -29,11 +29,11 @@ var (
 	ordinalType   = reflect.TypeFor[ordinal]()
 )
 
-// of describes struct type t: exported fields under their json names; names in
+// structTypeOf describes struct type t: exported fields under their json names; names in
 // an alias tag are read as well but never written.
-func (s schema) of(t reflect.Type) *structType {
-	if st := s[t]; st != nil {
-		return st
+func structTypeOf(t reflect.Type) *structType {
+	if st, ok := structTypes.Load(t); ok {
+		return st.(*structType)
 	}
 	st := &structType{byName: make(map[string]int), defaults: reflect.PointerTo(t).Implements(defaulterType)}
 	for _, f := range reflect.VisibleFields(t) {
@@ -50,6 +50,6 @@ func (s schema) of(t reflect.Type) *structType {
 		}
 		st.fields = append(st.fields, structField{tag, f.Index, strings.Contains(options, "omitempty")})
 	}
-	s[t] = st
+	structTypes.Store(t, st)
 	return st
 }

@@ -35,14 +35,13 @@ type ordinal interface{ names() []string }
 // size of data. v keeps no reference to data.
 func Unmarshal(data []byte, v any) error {
 	limit := min(maxGrowth*int64(len(data))+freeGrowth, math.MaxInt/2)
-	d := decoder{types: make(schema), limit: int(limit), maxString: len(data)}
+	d := decoder{limit: int(limit), maxString: len(data)}
 	return d.unmarshal(data, v)
 }
 
 // A decoder reads one or more texts under one limit of memory.
 type decoder struct {
 	s            jsonScanner
-	types        schema
 	spent, limit int // bytes of decoded values
 	maxString    int // bytes
 }
@@ -167,7 +166,7 @@ func (d *decoder) object(v reflect.Value, depth int) error {
 		return d.s.expected("an object")
 	}
 	d.s.i++
-	st := d.types.of(v.Type())
+	st := structTypeOf(v.Type())
 	if st.defaults {
 		v.Addr().Interface().(defaulter).defaults()
 	}
