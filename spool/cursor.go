@@ -42,6 +42,10 @@ func (c *Cursor) Life() int64 { return c.inner().Since() }
 // Options.CursorInterval, and when Run has returned.
 func (c *Cursor) Advance(to int64) { c.inner().Advance(to) }
 
+// AdvanceLazily is Advance for messages that do no harm if a crash has them read again. A spool that spares its flash
+// with Options.FlushWindow may take half a minute to make the move durable.
+func (c *Cursor) AdvanceLazily(to int64) { c.inner().AdvanceLazily(to) }
+
 // Cursors returns the queue's cursors, in a slice that must not be modified.
 func (q *Queue) Cursors() []*Cursor { return convertAll[Cursor](q.inner().Cursors()) }
 

@@ -190,7 +190,7 @@ func (o *Options) logOptions() commitlog.Options {
 func (o *Options) queueOptions(seeded *seed.Trailer) consumequeue.Options {
 	return consumequeue.Options{
 		Packed: o.PackQueues, FileEntries: o.QueueFileEntries, MaxOpenFiles: o.MaxOpenFiles,
-		DelayLevels: o.DelayLevels, CursorInterval: o.CursorInterval, Seed: seeded, CursorsStay: o.AgeSparesUnread,
+		DelayLevels: o.DelayLevels, CursorInterval: o.CursorInterval, LazyCursors: o.FlushWindow > 0, Seed: seeded, CursorsStay: o.AgeSparesUnread,
 	}
 }
 

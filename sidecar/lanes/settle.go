@@ -112,7 +112,7 @@ func (f *forwarder) acceptLocked(ctx context.Context, t *transmission, r forward
 	if r.Accepted > 0 {
 		f.lane.set.timestamps.Delivered(&t.corrections, t.from+int64(len(t.fates)))
 	}
-	local := f.accountLocked(ctx, t, counts, !r.Unconfirmed)
+	local := f.accountLocked(ctx, t, counts, r)
 	if local != nil && errors.Is(err, forward.ErrRestart) {
 		return local // or logFault would take it for part of a recovery
 	}
@@ -224,9 +224,8 @@ func blockingKey(p *streams.Policy, m *message.Message) []byte {
 	return []byte{}
 }
 
-// accountLocked counts the fates and moves the track past them. confirmed is false if the upstream may
-// still lose the accepted messages.
-func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts, confirmed bool) error {
+// accountLocked counts the fates and moves the track past them.
+func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts, r forward.Result) error {
 	var of [parked + 1]int64
 	gap, run := streams.Gap{Cause: streams.Superseded}, t.from
 	for i, fate := range t.fates {
@@ -239,7 +238,7 @@ func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts
 		}
 		if fate != outgoing {
 			run = at + 1
-		} else if confirmed && (i+1 == len(t.fates) || t.fates[i+1] != outgoing) {
+		} else if !r.Unconfirmed && (i+1 == len(t.fates) || t.fates[i+1] != outgoing) {
 			f.lane.set.o.Streams.Acknowledged(f.lane.upstream, f.queue, run, at+1)
 		}
 	}
@@ -253,6 +252,12 @@ func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts
 	c.Forwarded, c.Filtered, c.Superseded, c.Held, c.Parked = of[outgoing], of[filtered], of[superseded], of[held], of[parked]
 	c.Expired = of[expired]
 	f.lane.count(t.entry.scheduler, c, own)
+	repeatIsHarmless := r.InCursor && !r.Unconfirmed && len(t.route.schedulers) == 1 && of[outgoing] == int64(len(t.fates))
+	if repeatIsHarmless && f.owed == nil && f.live == nil {
+		f.cursor.AdvanceLazily(t.from + of[outgoing])
+		f.lane.set.o.Streams.Passed(f.queue)
+		return nil
+	}
 	if f.owed != nil && gap.Count == 0 { // of the other track
 		f.advance(t.track, t.from+int64(len(t.fates)))
 		return nil

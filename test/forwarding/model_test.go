@@ -115,6 +115,12 @@ func runModel(t *testing.T, k kind, seed uint64) {
 		return rand.New(rand.NewPCG(seed, uint64(crc32.ChecksumIEEE([]byte(k.name)))<<32|uint64(step)))
 	}
 	m := newModel(t, k, generator(0))
+	if seed%4 == 2 && !slices.Contains(regressionSeeds[k.name], int(seed)) { // a power cut then finds older cursors
+		m.config.flushWindow = "1ms"
+		m.sidecar.stop()
+		m.sidecar.writeConfig(m.config)
+		m.sidecar.start()
+	}
 	enabled := selectSteps(k, seed, generator(0))
 	if k.refusals != nil { // about a third of the steps
 		enabled = append(slices.Repeat(refusalSteps, 1+len(enabled)/6), enabled...)

@@ -2,6 +2,7 @@ package forwarding
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -44,6 +45,7 @@ type config struct {
 
 	batchMessages  int
 	timeout        string
+	flushWindow    string
 	shortRetention bool // forwarded messages soon leave the spool
 
 	// The canary is a second upstream without traffic. A reload that makes it unreachable is rolled back.
@@ -95,7 +97,7 @@ func (c config) text() ([]byte, error) {
 		store["max_age"] = "1s"
 	}
 	return json.Marshal(object{"roles": []string{"sidecar"}, "sidecar": object{
-		"store": store, "max_message": "64KiB", "upstreams": upstreams, "lanes": lanes, "streams": streams,
+		"store": store, "flush_window": cmp.Or(c.flushWindow, "0s"), "max_message": "64KiB", "upstreams": upstreams, "lanes": lanes, "streams": streams,
 		"doors": object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
 	}})
 }

@@ -31,6 +31,8 @@ const (
 	maxPagesPerMessage = 1.8
 	// One sync of the log for each message, and one of the cursors each second.
 	maxSyncsPerMessage = 1.2
+	// With a flush window, the cursors of a route to a core are saved every half minute.
+	maxSyncsWithAWindow = 1.04
 )
 
 // A sidecar that forwards ten small messages a second writes little more to its spool than the
@@ -38,16 +40,19 @@ const (
 func TestSlowRatesSpareFlash(t *testing.T) {
 	for _, topics := range []int{1, 50} {
 		t.Run(fmt.Sprintf("%d topics", topics), func(t *testing.T) {
-			fixture.Bubble(t, func(t *testing.T) { testSlowRate(t, topics) })
+			fixture.Bubble(t, func(t *testing.T) { testSlowRate(t, topics, 0, maxSyncsPerMessage) })
 		})
 	}
+	t.Run("with a flush window", func(t *testing.T) {
+		fixture.Bubble(t, func(t *testing.T) { testSlowRate(t, 1, time.Microsecond, maxSyncsWithAWindow) })
+	})
 }
 
-func testSlowRate(t *testing.T, topics int) {
+func testSlowRate(t *testing.T, topics int, window time.Duration, maxSyncs float64) {
 	const queues, messages = 4, int(2 * time.Minute / dripPace)
 	network := memnet.New()
 	nameServer, upstreamStore := startUpstream(t, network)
-	addr, writes := startSidecar(t, network, nameServer)
+	addr, writes := startSidecar(t, network, nameServer, window)
 	client := remoting.NewClient(remoting.ClientOptions{Network: network})
 	runUntilCleanup(t, client.Run)
 	sent := 0
@@ -71,8 +76,8 @@ func testSlowRate(t *testing.T, topics int) {
 	total := writes.total()
 	pages, syncs := float64(total.pages)/float64(messages), float64(total.syncs)/float64(messages)
 	t.Logf("%.2f pages and %.2f syncs per message: %s", pages, syncs, writes.perMessage(int64(messages)))
-	if pages < 1 || pages > maxPagesPerMessage || syncs < 1 || syncs > maxSyncsPerMessage {
-		t.Errorf("want 1 to %g pages and 1 to %g syncs per message", maxPagesPerMessage, maxSyncsPerMessage)
+	if pages < 1 || pages > maxPagesPerMessage || syncs < 1 || syncs > maxSyncs {
+		t.Errorf("want 1 to %g pages and 1 to %g syncs per message", maxPagesPerMessage, maxSyncs)
 	}
 	forwarded := 0
 	for q := range upstreamStore.Queues() {
@@ -102,11 +107,11 @@ func startUpstream(t *testing.T, network *memnet.Network) (nameServer string, st
 }
 
 // startSidecar runs a sidecar that forwards every topic, and returns its RocketMQ address.
-func startSidecar(t *testing.T, network *memnet.Network, nameServer string) (addr string, writes *writeCounter) {
+func startSidecar(t *testing.T, network *memnet.Network, nameServer string, window time.Duration) (addr string, writes *writeCounter) {
 	t.Helper()
 	dir := t.TempDir()
 	store, writes := startSpool(t, spool.Options{
-		Dir: dir, KeepUnread: true, PackQueues: true, Index: index.Geometry{Slots: 1 << 16, Entries: 1 << 18},
+		Dir: dir, KeepUnread: true, PackQueues: true, FlushWindow: window, Index: index.Geometry{Slots: 1 << 16, Entries: 1 << 18},
 	})
 	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{nameServer}, Network: network})
 	must(t, err)

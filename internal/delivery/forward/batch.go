@@ -135,7 +135,9 @@ type Result struct {
 	// Unconfirmed means that the upstream has the accepted messages but has not flushed or
 	// replicated them all.
 	Unconfirmed bool
-	Err         error
+	// InCursor means that the upstream has a cursor beyond the accepted messages, so it would not store them again.
+	InCursor bool
+	Err      error
 
 	// Probe asks that the next batch be long and have Batch.Probe. At most one of its messages is sent.
 	Probe bool

@@ -16,7 +16,8 @@ func (t *Transfer) settle(r *request) (accepted int, err error) {
 	t.recordStored(r, prefix)
 	if len(stored) > 0 {
 		t.accept(stored)
-		if r.caps.Dedup == DedupCursor {
+		t.result.InCursor = r.caps.Dedup == DedupCursor
+		if t.result.InCursor {
 			st.Landed = stored[len(stored)-1].Offset + 1
 		}
 		if response.Unconfirmed { // sending them again would only add duplicates

@@ -48,10 +48,15 @@ func (c *Cursor) Since() int64 { return c.since }
 func (c *Cursor) set() *CursorSet { return &c.queue.topic.store.cursors }
 
 // Advance moves the cursor forward to an offset. The move becomes durable with the next save.
-func (c *Cursor) Advance(to int64) {
+func (c *Cursor) Advance(to int64) { c.advance(to, false) }
+
+// AdvanceLazily is Advance, but with Options.LazyCursors the move alone causes no save before lazyInterval.
+func (c *Cursor) AdvanceLazily(to int64) { c.advance(to, c.set().store.o.LazyCursors) }
+
+func (c *Cursor) advance(to int64, lazily bool) {
 	for at := c.Offset(); at < to; at = c.Offset() {
 		if c.offset.CompareAndSwap(at, to) {
-			c.set().noteMove(to - at)
+			c.set().noteMove(to-at, lazily)
 		}
 	}
 }
@@ -85,16 +90,17 @@ func (q *Queue) cursor(name string) *Cursor {
 
 // A CursorSet is all cursors of a Store, and their files. Its methods may be called concurrently.
 type CursorSet struct {
-	store     *Store
-	dirty     atomic.Bool
-	retainAll atomic.Bool
-	diskFull  atomic.Bool // the last save failed for lack of space
-	moved     wake.Signal
-	hurry     wake.Signal               // ends a pause of RunSave
-	moves     atomic.Int64              // messages passed since the last save began
-	movedFar  wake.Signal               // moves has reached fewMoves
-	savedAt   atomic.Pointer[time.Time] // when the last attempt to save ended
-	lost      atomic.Int64              // messages deleted before a cursor read them
+	store       *Store
+	dirty       atomic.Bool
+	retainAll   atomic.Bool
+	diskFull    atomic.Bool // the last save failed for lack of space
+	moved       wake.Signal
+	movedLazily wake.Signal               // by moves that have not set dirty
+	hurry       wake.Signal               // ends a pause of RunSave
+	moves       atomic.Int64              // messages passed since the last save began
+	movedFar    wake.Signal               // moves has reached fewMoves
+	savedAt     atomic.Pointer[time.Time] // when the last attempt to save ended
+	lost        atomic.Int64              // messages deleted before a cursor read them
 
 	progress       *progress.File // nil in a replicated store
 	progressFailed atomic.Bool

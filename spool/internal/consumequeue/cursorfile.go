@@ -19,6 +19,9 @@ const (
 	SlowSaveFactor = 5
 )
 
+// lazyInterval is how much longer few moves by Cursor.AdvanceLazily wait.
+const lazyInterval = 30 * time.Second
+
 func (set *CursorSet) markDirty() {
 	if !set.dirty.Swap(true) {
 		set.moved.Notify()
@@ -26,9 +29,12 @@ func (set *CursorSet) markDirty() {
 	}
 }
 
-func (set *CursorSet) noteMove(messages int64) {
+func (set *CursorSet) noteMove(messages int64, lazily bool) {
 	if set.moves.Add(messages) >= fewMoves {
 		set.movedFar.Notify()
+	} else if lazily {
+		set.movedLazily.Notify()
+		return
 	}
 	set.markDirty()
 }
@@ -65,6 +71,7 @@ func (set *CursorSet) write(save func(*positions.File, positions.List) error) er
 	set.dirty.Store(false)
 	set.moves.Store(0)
 	set.movedFar.Clear()
+	set.movedLazily.Clear()
 	list := cursorList{cursors: set.All(), minSince: set.minSince}
 	list.offsets = make([]int64, len(list.cursors))
 	for i, c := range list.cursors {
@@ -128,7 +135,7 @@ func (set *CursorSet) DiskFull() bool { return set.diskFull.Load() }
 // reports that appends are being rejected, in which case small moves do not wait longer.
 func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
 	hurry := set.hurry // nil after a failure
-	for restUntil := time.Now(); set.moved.Wait(ctx); {
+	for restUntil := time.Now(); set.awaitMove(ctx); {
 		unhurried := set.awaitSave(ctx, max(time.Until(restUntil), 0), hurry, urgent())
 		if ctx.Err() != nil {
 			return
@@ -148,6 +155,29 @@ func (set *CursorSet) RunSave(ctx context.Context, urgent func() bool) {
 		}
 		restUntil = time.Now().Add(9 * time.Since(start))
 	}
+}
+
+// awaitMove waits for a move that must be saved. It returns false if ctx ends first.
+func (set *CursorSet) awaitMove(ctx context.Context) bool {
+	select {
+	case <-set.moved:
+		return true
+	case <-ctx.Done():
+		return false
+	case <-set.movedLazily:
+	}
+	select {
+	case <-set.moved:
+		return true
+	case <-ctx.Done():
+		return false
+	case <-set.hurry:
+		set.hurry.Notify() // for awaitSave
+	case <-time.After(lazyInterval):
+	}
+	set.markDirty()
+	set.moved.Clear()
+	return true
 }
 
 // awaitSave waits for rest and one interval, or SlowSaveFactor intervals while few messages are unsaved. hurry ends the wait.

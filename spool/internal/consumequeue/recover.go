@@ -24,7 +24,7 @@ func Open(dir *storedir.Dir, log *commitlog.Log, st checkpoint.State, last store
 		tombstones: tombstones.New(dir.StateFS(), dir.Root),
 	}
 	s.Barrier.store, s.Deletions.store = s, s
-	s.cursors = CursorSet{store: s, moved: wake.NewSignal(), movedFar: wake.NewSignal(), hurry: wake.NewSignal()}
+	s.cursors = CursorSet{store: s, moved: wake.NewSignal(), movedFar: wake.NewSignal(), movedLazily: wake.NewSignal(), hurry: wake.NewSignal()}
 	recovered, err := s.recover(st, last)
 	if err != nil {
 		return nil, recovered, errors.Join(err, s.Close())

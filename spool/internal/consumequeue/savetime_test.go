@@ -36,3 +36,34 @@ func TestCursorsAreSavedSoonerAfterManyMoves(t *testing.T) {
 		})
 	}
 }
+
+func TestLazyMovesWaitUntilSomethingNeedsASave(t *testing.T) {
+	const interval, slow = time.Second, SlowSaveFactor * time.Second
+	for name, c := range map[string]struct {
+		lazy bool
+		then func(*Cursor) // after one interval
+		want time.Duration
+	}{
+		"without the option": {false, func(*Cursor) {}, slow},
+		"alone":              {true, func(c *Cursor) { c.AdvanceLazily(2) }, lazyInterval + slow},
+		"an ordinary move":   {true, func(c *Cursor) { c.Advance(2) }, interval + slow},
+		"many":               {true, func(c *Cursor) { c.AdvanceLazily(fewMoves) }, 2 * interval},
+		"a request":          {true, func(c *Cursor) { c.set().SaveSoon() }, interval},
+	} {
+		testfixture.Bubble(t, func(t *testing.T) {
+			f := open(t, t.TempDir(), true)
+			f.o.CursorInterval, f.o.LazyCursors = interval, c.lazy
+			cursor := f.Cursors().Get("reader", f.Queue("t", 0), 0)
+			go f.Cursors().RunSave(t.Context(), func() bool { return false })
+			time.Sleep(time.Hour)
+			cursor.AdvanceLazily(1)
+			time.AfterFunc(interval, func() { c.then(cursor) })
+			time.Sleep(c.want - time.Millisecond)
+			before := cursor.Durable()
+			time.Sleep(2 * time.Millisecond)
+			if after := cursor.Durable(); before != 0 || after != cursor.Offset() {
+				t.Errorf("%s: offset %d is saved just before %v, and %d just after", name, before, c.want, after)
+			}
+		})
+	}
+}

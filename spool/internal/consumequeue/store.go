@@ -43,6 +43,7 @@ type Options struct {
 	MaxOpenFiles   int
 	DelayLevels    message.DelayLevels
 	CursorInterval time.Duration
+	LazyCursors    bool          // see Cursor.AdvanceLazily
 	Seed           *seed.Trailer // if not nil, the queues are empty and get these bounds
 	CursorsStay    bool          // a cursor that retention overtakes keeps its offset
 }
