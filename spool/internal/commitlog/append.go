@@ -207,7 +207,7 @@ func (b *Batch) seal(from, to int, offset, storeTime int64) {
 	b.assignLight(from, to)
 	for i := from; i < to; i++ {
 		e := &b.entries[i]
-		e.sealed, e.err = true, nil
+		e.sealed = true
 		var queueOffset int64
 		if e.queued {
 			queueOffset = e.target.next

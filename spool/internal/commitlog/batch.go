@@ -16,16 +16,17 @@ const recordOverhead = 64 << 10
 //
 // Entries with the same group number are stored in one segment, all of them or none.
 type Batch struct {
-	buf     []byte // the records, back to back
-	entries []entry
-	groups  int32
-	open    openGroup
-	end     int64
-	reserve Reserve
-	marked  bool // by Log.Mark
-	keys    KeyScanner
-	light   []lightOffset
-	member  member
+	buf      []byte // the records, back to back
+	entries  []entry
+	groups   int32
+	failures map[int32]error // the latest of each group
+	open     openGroup
+	end      int64
+	reserve  Reserve
+	marked   bool // by Log.Mark
+	keys     KeyScanner
+	light    []lightOffset
+	member   member
 }
 
 // An openGroup is the start of the group between BeginGroup and EndGroup.
@@ -34,7 +35,7 @@ type openGroup struct {
 	entry, bytes int
 }
 
-// An entry takes 64 bytes, which counts in a batch of 100,000 tiny messages. So it does not repeat
+// An entry takes 48 bytes, which counts in a batch of 100,000 tiny messages. So it does not repeat
 // the offsets and the store time of its record.
 type entry struct {
 	target     *Target
@@ -46,7 +47,6 @@ type entry struct {
 	keyCount   int8 // this and the next two fields are as in Summary
 	hashes     [summaryKeys]int32
 	tagsCode   int32
-	err        error
 }
 
 // A Result is the outcome of appending one message.
@@ -60,7 +60,7 @@ type Result struct {
 // Reset empties the batch, cancels its reserve and keeps its memory.
 func (b *Batch) Reset() {
 	b.dropFrom(0, 0)
-	b.groups, b.open, b.end, b.reserve, b.marked = 0, openGroup{}, 0, NoReserve, false
+	b.groups, b.failures, b.open, b.end, b.reserve, b.marked = 0, nil, openGroup{}, 0, NoReserve, false
 }
 
 // Grow allocates space for further messages whose records have the given bytes in total, and for
@@ -104,7 +104,7 @@ func (b *Batch) Record(i int) (t *Target, size int) {
 func (b *Batch) Result(i int) Result {
 	e := &b.entries[i]
 	if !e.sealed {
-		return Result{Err: e.err}
+		return Result{Err: b.failures[e.group]}
 	}
 	queueOffset, physicalOffset, storeTime := message.SealedFields(b.buf[e.start:e.end])
 	return Result{PhysicalOffset: physicalOffset, QueueOffset: queueOffset, StoreTimestamp: storeTime}
@@ -242,7 +242,11 @@ func (b *Batch) groupEnd(i int) int {
 }
 
 func (b *Batch) fail(from, to int, err error) {
+	if b.failures == nil {
+		b.failures = map[int32]error{}
+	}
 	for i := from; i < to; i++ {
-		b.entries[i].sealed, b.entries[i].err = false, err
+		e := &b.entries[i]
+		e.sealed, b.failures[e.group] = false, err
 	}
 }
