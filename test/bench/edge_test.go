@@ -33,9 +33,11 @@ var edgeKinds = []struct {
 }{
 	{"Sluice", func(s *site) gateway { return s.enrolledEdge() }, (*site).fillStore},
 	{"Sluice, `linger: 1s`", func(s *site) gateway { return s.enrolledEdge("--set=sidecar.upstreams.core.linger=1s") }, nil},
+	{"Sluice, `ack: written` and `flush_window: 1s`", (*site).sparingEdge, nil},
 	{"Sluice to JetStream", (*site).edgeToJetStream, nil},
 	{"Sluice to JetStream, `wss://` and `linger: 1s`", (*site).lingeringEdgeToWebSocket, (*site).drainOverWebSocket},
-	{"NATS leaf node", (*site).flushingLeaf, (*site).compressedLeafBacklog},
+	{"NATS leaf node", func(s *site) gateway { return s.leaf("2m") }, nil},
+	{"NATS leaf node that flushes", func(s *site) gateway { return s.leaf("always") }, (*site).compressedLeafBacklog},
 	{"mosquitto bridge", (*site).bridge, nil},
 }
 

@@ -62,6 +62,11 @@ func (s *site) enrolledEdge(flags ...string) gateway {
 	return g
 }
 
+// sparingEdge is an enrolled edge that risks its last second to spare its flash.
+func (s *site) sparingEdge() gateway {
+	return s.enrolledEdge("--set=sidecar.flush_window=1s", "--set=sidecar.streams=[{name: default, ack: written}]")
+}
+
 // sidecarWith starts a sidecar that has these keys.
 func (s *site) sidecarWith(keys string) gateway {
 	g, config := s.sidecarClient(), fmt.Sprintf("roles: [sidecar]\ndata: %q\nsidecar: {edge_id: plant-7, %s}", s.disk+"/data", keys)
@@ -171,8 +176,8 @@ func (s *site) forwardLeaf(l leafNode) func() int {
 	return createStream(s.b, l.hub, jetstream.StreamConfig{Name: "H", Sources: []*jetstream.StreamSource{{Name: "L", Domain: "leaf"}}})
 }
 
-func (s *site) flushingLeaf() gateway {
-	l, ctx := s.startLeaf("always", jetstream.NoCompression), s.b.Context()
+func (s *site) leaf(syncInterval string) gateway {
+	l, ctx := s.startLeaf(syncInterval, jetstream.NoCompression), s.b.Context()
 	return gateway{process: l.process, arrived: s.forwardLeaf(l), send: func(topic, body string) error {
 		_, err := l.edge.Publish(ctx, topic, []byte(body))
 		return err
