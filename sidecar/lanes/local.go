@@ -18,6 +18,9 @@ func (e localEnd) Age(logOffset int64) time.Duration { return e.set.age(logOffse
 
 func (e localEnd) BacklogStart() int64 {
 	s := e.set
+	if s.o.Retained == nil { // only retained values need a closer bound
+		return 0
+	}
 	start := s.spool.Dispatched()
 	for q := range s.spool.Queues() {
 		if s.plan.Load().route(e.upstream, q.Topic()) == nil {

@@ -12,7 +12,7 @@ import (
 type Local interface {
 	// Age returns how long the record at a log offset has certainly been stored.
 	Age(logOffset int64) time.Duration
-	// BacklogStart returns the log offset below which no message waits for the upstream.
+	// BacklogStart returns a log offset below which no message waits for the upstream.
 	BacklogStart() int64
 	// Retained returns the retained messages that the site itself has published, as the upstream's routes would send
 	// them. Their PhysicalOffset is 0 if it is not known. The result is nil without an MQTT input.

@@ -91,10 +91,8 @@ func (d *Driver) open(ctx context.Context, first int) (*connection, error) {
 	}
 	defer context.AfterFunc(ctx, func() { c.close(context.Cause(ctx)) })()
 	state.flushOrLog() // the loss of a session shows only once
-	if c.qos == 2 && c.sessionPresent {
-		if err := c.releaseAll(ctx); err != nil {
-			return nil, err
-		}
+	if err := c.catchUp(ctx); err != nil {
+		return nil, err
 	}
 	if c.session != nil {
 		if err := c.session.begin(ctx); err != nil {

@@ -63,11 +63,6 @@ func newSession(d *Driver, c *connection, state *sessionState, intact map[string
 
 // begin prepares the session before the first message is published. Only a failure of the connection is an error.
 func (s *session) begin(ctx context.Context) error {
-	if s.c.sessionPresent { // what the server sends before its response is no response to a SUBSCRIBE
-		if err := s.c.ping(ctx); err != nil {
-			return err
-		}
-	}
 	links := s.d.fetcher.list.Load().all
 	for _, l := range links {
 		_ = s.subscribe(ctx, l) // the downlink's own call reports a failure
@@ -80,14 +75,19 @@ func (s *session) begin(ctx context.Context) error {
 	return s.c.failure()
 }
 
-// releaseAll completes the QoS 2 messages that an earlier connection has left at the server. The ping comes back after
-// all responses, which could otherwise pass for those of new messages.
-func (c *connection) releaseAll(ctx context.Context) error {
-	c.mu.Lock()
-	for id := range c.maxID {
-		c.sendAckLocked(packets.PUBREL, id+1)
+// catchUp completes the QoS 2 messages that an earlier connection has left at the server. Its ping comes back after
+// their responses and the session's queued messages, which could otherwise pass for responses to new requests.
+func (c *connection) catchUp(ctx context.Context) error {
+	if !c.sessionPresent || c.qos != 2 && c.session == nil {
+		return nil
 	}
-	c.mu.Unlock()
+	if c.qos == 2 {
+		c.mu.Lock()
+		for id := range c.maxID {
+			c.sendAckLocked(packets.PUBREL, id+1)
+		}
+		c.mu.Unlock()
+	}
 	return c.ping(ctx)
 }
 
