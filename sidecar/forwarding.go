@@ -37,8 +37,8 @@ type forwarding struct {
 	expiry  *expiry.Judge // nil in a broker
 
 	unrouted unroutedTopics
-	// lacksAutoCreate says that the engine may not create the topics of gap records and notices by itself.
-	lacksAutoCreate bool
+	// inBroker marks the parts of a Router, whose engine may not create the topics of gap records and notices by itself.
+	inBroker bool
 
 	settings atomic.Pointer[Settings]
 	features atomic.Pointer[map[string]forward.Features] // of the senders, by upstream
@@ -83,7 +83,7 @@ func (s *forwarding) policy(topic string) *streams.Policy { return s.streams.Of(
 
 // ensureTopic creates a topic for the parts' own messages, unless the engine does.
 func (s *forwarding) ensureTopic(name string) (err error) {
-	if s.lacksAutoCreate {
+	if s.inBroker {
 		_, err = s.engine.Topics().Ensure(protocol.TopicConfig{TopicName: name, ReadQueueNums: 1, WriteQueueNums: 1, Perm: protocol.PermRead | protocol.PermWrite})
 	}
 	return err

@@ -78,7 +78,7 @@ func (r *Router) open(settings Settings) (err error) {
 	if r.parts.Load() != nil {
 		return nil
 	}
-	o, p := r.o, &routerParts{forwarding: forwarding{spool: r.spool, engine: r.engine, lacksAutoCreate: true}}
+	o, p := r.o, &routerParts{forwarding: forwarding{spool: r.spool, engine: r.engine, inBroker: true}}
 	o.Lanes, o.Upstreams, o.DeadLetters = settings.Lanes, settings.Upstreams, settings.DeadLetters
 	p.settings.Store(&settings)
 	p.edge, err = edge.Open(edge.Options{Dir: o.Dir, FS: o.FS, Spool: r.spool, IDPrefix: o.Name, Logger: o.Logger, CopyIDs: true})

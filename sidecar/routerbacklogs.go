@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -178,10 +177,5 @@ func (w *backlogWatch) Problems() []health.Problem {
 
 // topicsWaitingFor names some of the topics that sidecars have to keep because of an upstream, or returns "".
 func (m *measurement) topicsWaitingFor(upstream string) string {
-	const maxNamed = 5
-	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(m.Topics)), func(topic string) bool { return m.Topics[topic] != upstream })
-	if len(topics) > maxNamed {
-		return fmt.Sprintf("%s and %d more topics", strings.Join(topics[:maxNamed], ", "), len(topics)-maxNamed)
-	}
-	return strings.Join(topics, ", ")
+	return units.Names(slices.DeleteFunc(slices.Sorted(maps.Keys(m.Topics)), func(topic string) bool { return m.Topics[topic] != upstream }))
 }

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
@@ -69,18 +68,14 @@ func (u *unroutedTopics) list() (found []status.UnroutedTopic) {
 	return found
 }
 
-// inBroker reports whether the parts are those of a Router.
-func (s *forwarding) inBroker() bool { return s.expiry == nil }
-
 // isOfApplications is false for the topics that Sluice fills by itself.
 func (s *forwarding) isOfApplications(topic string) bool {
-	isCopy := s.inBroker() && strings.HasPrefix(topic, message.LightQueuePrefix)
-	return lanes.Forwarded(topic) && !message.IsSystemTopic(topic) && topic != streams.GapTopic && !isCopy
+	return lanes.Forwarded(topic) && !message.IsSystemTopic(topic) && topic != streams.GapTopic && (!s.inBroker || !lanes.StaysInBroker(topic))
 }
 
 // isLocal reports whether a topic is meant for consumers, which may come later. Those of a broker include its edges.
 func (s *forwarding) isLocal(topic string) bool {
-	isForEdges := s.inBroker() && lookup.IsCommandTopic(topic)
+	isForEdges := s.inBroker && lookup.IsCommandTopic(topic)
 	return isForEdges || s.settings.Load().local(topic, s.edge.ID())
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/text/textfile"
+	"github.com/sluicemq/sluice/internal/text/units"
 )
 
 // rolloutFlags are the flags of the commands that start a roll-out.
@@ -171,13 +173,4 @@ func nameEdges(edges []fleet.Edge) string {
 	return nameIDs(ids)
 }
 
-func nameIDs(ids []string) string {
-	const shown = 5
-	switch {
-	case len(ids) == 0:
-		return "no edge"
-	case len(ids) > shown:
-		return fmt.Sprintf("%s and %d more", strings.Join(ids[:shown], ", "), len(ids)-shown)
-	}
-	return strings.Join(ids, ", ")
-}
+func nameIDs(ids []string) string { return cmp.Or(units.Names(ids), "no edge") }

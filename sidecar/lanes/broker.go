@@ -24,9 +24,9 @@ func (s *Set) compile(to Settings) (rules, error) {
 	return all, err
 }
 
-// staysInBroker reports whether a topic is one that a sidecar would forward and a broker does not. Traces describe
+// StaysInBroker reports whether a topic is one that a sidecar would forward and a broker does not. Traces describe
 // the broker's own clients, and light queues repeat the messages of other topics.
-func staysInBroker(topic string) bool {
+func StaysInBroker(topic string) bool {
 	return topic == message.TopicTrace || strings.HasPrefix(topic, message.LightQueuePrefix)
 }
 

@@ -78,7 +78,7 @@ func (rs rules) of(topic string) (found rules) {
 	}
 	for _, r := range rs {
 		switch {
-		case found.to(r.Upstream) != nil, r.brokerID != "" && staysInBroker(topic):
+		case found.to(r.Upstream) != nil, r.brokerID != "" && StaysInBroker(topic):
 		case forward.Implicit(topic):
 			found = append(found, &rule{Rule: Rule{Upstream: r.Upstream, Failover: r.Failover}, brokerID: r.brokerID})
 		case r.Matches(topic):

@@ -2,10 +2,11 @@ package mqtt
 
 import (
 	"maps"
-	"slices"
 	"strconv"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/sluicemq/sluice/internal/storage/state"
 )
 
 // maxChanges bounds a changeTable. When it is full, its older half is dropped.
@@ -38,19 +39,8 @@ func (t *changeTable) last(name string) int64 {
 func (t *changeTable) add(name string, logOffset int64) {
 	key := changeKey(name)
 	t.offsets[key], t.unsaved[key] = &logOffset, &logOffset
-	if len(t.offsets) <= maxChanges {
-		return
-	}
-	all := make([]int64, 0, len(t.offsets))
-	for _, offset := range t.offsets {
-		all = append(all, *offset)
-	}
-	slices.Sort(all)
-	for key, offset := range t.offsets {
-		if *offset <= all[len(all)/2] {
-			delete(t.offsets, key)
-			t.unsaved[key] = nil
-		}
+	if len(t.offsets) > maxChanges {
+		state.EvictOldest(t.offsets, t.unsaved, 2, func(offset *int64) int64 { return *offset })
 	}
 }
 

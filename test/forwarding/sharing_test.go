@@ -66,17 +66,9 @@ func (m *model) sendToAllKeys() {
 }
 
 func (m *model) failOverToSecondAddress(rng *rand.Rand) {
-	m.config.spare = m.config.cluster
-	m.reload()
-	m.traffic(rng)
-	pick(rng, m.link.strand, func(end time.Time) { m.link.block(end, responses) })(m.faultEnd(rng))
-	for range 3 {
-		m.traffic(rng)
-		m.sleep(duration(rng) / 3)
-	}
-	m.drain()
-	m.config.spare = nil
-	m.reload()
+	m.failOverTo(m.config.cluster, rng, func() {
+		pick(rng, m.link.strand, func(end time.Time) { m.link.block(end, responses) })(m.faultEnd(rng))
+	})
 }
 
 func (m *model) addSecondRoute(rng *rand.Rand) {

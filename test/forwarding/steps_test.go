@@ -153,14 +153,19 @@ func (m *model) changeRoute(rng *rand.Rand) {
 	m.reload()
 }
 
-// failOver configures a failover upstream for the time of one fault of the link.
 func (m *model) failOver(rng *rand.Rand) {
 	m.allowExceptions()
-	m.config.spare = m.startCluster(m.newName(sparePrefix), localHost, rng)
-	m.clusters = append(m.clusters, m.config.spare)
+	spare := m.startCluster(m.newName(sparePrefix), localHost, rng)
+	m.clusters = append(m.clusters, spare)
+	m.failOverTo(spare, rng, func() { m.link.block(m.faultEnd(rng), pick(rng, requests, responses)) })
+}
+
+// failOverTo configures a failover upstream for the time of one fault of the link.
+func (m *model) failOverTo(spare cluster, rng *rand.Rand, fault func()) {
+	m.config.spare = spare
 	m.reload()
 	m.traffic(rng)
-	m.link.block(m.faultEnd(rng), pick(rng, requests, responses))
+	fault()
 	for range 3 {
 		m.traffic(rng)
 		m.sleep(duration(rng) / 3)

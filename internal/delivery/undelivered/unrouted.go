@@ -1,10 +1,8 @@
 package undelivered
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/text/units"
 )
 
 // unroutedTopic is reported when nothing forwards or reads a topic. A broker reports it only if it has routes.
@@ -16,13 +14,8 @@ type UnroutedTopics []string
 
 // Problems returns one problem for all of the topics.
 func (t UnroutedTopics) Problems() []health.Problem {
-	const maxNamed = 5
 	if len(t) == 0 {
 		return nil
 	}
-	names := strings.Join(t[:min(len(t), maxNamed)], ", ")
-	if len(t) > maxNamed {
-		names += fmt.Sprintf(" and %d more", len(t)-maxNamed)
-	}
-	return health.List{unroutedTopic.Problemf(t[0], "no route forwards and no consumer reads the messages of %s", names)}
+	return health.List{unroutedTopic.Problemf(t[0], "no route forwards and no consumer reads the messages of %s", units.Names(t))}
 }

@@ -25,3 +25,12 @@ func Number(value float64) string {
 	}
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0")
 }
+
+// Names lists the first five names, and counts the others.
+func Names(names []string) string {
+	const shown = 5
+	if len(names) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+	}
+	return strings.Join(names, ", ")
+}

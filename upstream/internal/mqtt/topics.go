@@ -1,8 +1,9 @@
 package mqtt
 
 import (
-	"slices"
 	"strconv"
+
+	"github.com/sluicemq/sluice/internal/storage/state"
 )
 
 // maxTopics bounds the table of topics. When it is full, the quarter that has not changed for longest is dropped.
@@ -64,20 +65,7 @@ func (s *sessionState) changeTopic(topic string, change func(*topicRow)) {
 	setRow(s.rows.Topics, s.unsaved.Topics, key, &after)
 	s.saver.Changed()
 	if len(s.rows.Topics) > maxTopics {
-		s.evictTopicsLocked()
-	}
-}
-
-func (s *sessionState) evictTopicsLocked() {
-	uses := make([]int64, 0, len(s.rows.Topics))
-	for _, row := range s.rows.Topics {
-		uses = append(uses, row.Used)
-	}
-	slices.Sort(uses)
-	for key, row := range s.rows.Topics {
-		if row.Used <= uses[len(uses)/4] {
-			setRow(s.rows.Topics, s.unsaved.Topics, key, nil)
-		}
+		state.EvictOldest(s.rows.Topics, s.unsaved.Topics, 4, func(row *topicRow) int64 { return row.Used })
 	}
 }
 

@@ -29,27 +29,37 @@ func (d *Driver) store(ctx context.Context) (string, error) {
 	return known, err
 }
 
-// knownPeers has the cursors of peers that the driver has read. The value is 0, or a position that is ahead and proves
-// nothing, as after a restore of the spool.
+// knownPeers has what the driver has learned of its peers' cursors, by source.
 type knownPeers struct {
 	mu       sync.Mutex
-	unproven map[string]int64 // by source
+	fenced   map[string]bool
+	unproven map[string]int64 // positions that are ahead and prove nothing, as after a restore of the spool
 }
 
-func (k *knownPeers) set(source string, unproven int64) {
+// noteRead records that a cursor has been read, and thus fenced.
+func (k *knownPeers) noteRead(source string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.fenced == nil {
+		k.fenced = map[string]bool{}
+	}
+	k.fenced[source] = true
+	delete(k.unproven, source)
+}
+
+func (k *knownPeers) noteUnproven(source string, position int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.unproven == nil {
 		k.unproven = map[string]int64{}
 	}
-	k.unproven[source] = unproven
+	k.unproven[source] = position
 }
 
-func (k *knownPeers) get(source string) (unproven int64, known bool) {
+func (k *knownPeers) get(source string) (unproven int64, fenced bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	unproven, known = k.unproven[source]
-	return unproven, known
+	return k.unproven[source], k.fenced[source]
 }
 
 // followPeers moves a cursor that has just been opened past the messages that the source's peers have stored.
@@ -68,7 +78,7 @@ func (p *publisher) followPeers(opened forward.Cursor, first int64) (forward.Cur
 	}
 	for i := range peers {
 		if c := &peers[i].Main; c.Next > max(first, moved.Next) {
-			d.peers.set(c.Name, c.Next)
+			d.peers.noteUnproven(c.Name, c.Next)
 		}
 	}
 	if moved.Next > opened.Next {
@@ -87,7 +97,7 @@ func (d *Driver) readPeer(ctx context.Context, c *forward.PeerCursor) error {
 		return nil
 	}
 	var change int64
-	if _, known := d.peers.get(c.Name); !known {
+	if _, fenced := d.peers.get(c.Name); !fenced {
 		change = rand.Int64()
 	}
 	var row [][]string
@@ -98,7 +108,7 @@ func (d *Driver) readPeer(ctx context.Context, c *forward.PeerCursor) error {
 	if !scan(row[0], &c.Next, &c.Fingerprint) {
 		return errUnexpected
 	}
-	d.peers.set(c.Name, 0)
+	d.peers.noteRead(c.Name)
 	return nil
 }
 
