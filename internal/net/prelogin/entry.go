@@ -68,7 +68,15 @@ func (e *Entry) await(stop <-chan struct{}) {
 	case <-stop:
 	}
 	runtime.Gosched() // returns after the goroutines that are ready have run
-	e.update(e.startedLocked)
+	e.update(e.endWaitLocked)
+}
+
+// endWaitLocked also takes an entry that has stopped waiting out of the queue, where it would get a slot and never start.
+func (e *Entry) endWaitLocked() {
+	if e.stage == waiting {
+		e.moveLocked(connected)
+	}
+	e.startedLocked()
 }
 
 func (e *Entry) startedLocked() {

@@ -182,6 +182,21 @@ func TestASlotIsGivenOnlyAfterTheLastOneHasStarted(t *testing.T) {
 	}
 }
 
+func TestAConnectionOfAStoppedListenerHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := newTable(4)
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		first := table.Enter(&socket{from: nat})
+		first.update(func() { first.moveLocked(waiting) })
+		table.Enter(&socket{from: nat}).AwaitSlot(ended, nil)
+		first.Leave()
+		if !logIn(t, table, nat, 0) {
+			t.Error("the next client was closed")
+		}
+	})
+}
+
 func TestNoHandshakeBeginsForAClientThatIsAboutToGiveUp(t *testing.T) {
 	for waited, wantSlot := range map[time.Duration]bool{maxWait: true, maxWait + time.Millisecond: false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -202,8 +217,6 @@ func TestTheTableKnowsItsLargestClass(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	synctest.Test(t, func(t *testing.T) {
 		table := newTable(4)
-		ended, cancel := context.WithCancel(t.Context())
-		cancel()
 		var entries []*Entry
 		for range 5000 {
 			e := table.Enter(&socket{from: netip.AddrFrom4([4]byte{192, 0, 2, byte(random.IntN(6))}).String()})
@@ -212,7 +225,7 @@ func TestTheTableKnowsItsLargestClass(t *testing.T) {
 			case random.IntN(2) == 0:
 				e.Leave()
 			case e.stage == connected:
-				e.AwaitSlot(ended, nil)
+				e.update(func() { e.moveLocked(waiting) })
 			}
 			largest := 0
 			for _, s := range table.sources {
