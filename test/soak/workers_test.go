@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
@@ -22,16 +23,19 @@ const (
 	workerPassword    = "password-of-the-workers"
 	workerDeadLetters = message.DeadLetterPrefix + workerGroup
 	invisibleTime     = 3 * time.Second
+	avoidHostFor      = 30 * time.Second
 )
 
 // isPoison reports whether the workers fail at each delivery of a reading.
 func isPoison(id ledger.ID) bool { return id%100 == 0 }
 
 // A worker takes readings from the core's work queue. It sends each request to a random host, and repeats none.
+// Like a load balancer, it avoids a host that has not responded, or its timeouts would leave it too slow for the readings.
 type worker struct {
-	site *site
-	web  *http.Client
-	rng  *rand.Rand
+	site   *site
+	web    *http.Client
+	rng    *rand.Rand
+	failed map[*host]time.Time
 }
 
 func (s *soak) startWorkers() {
@@ -45,7 +49,7 @@ func (s *soak) startWorkers() {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(authority)
 	for i := range 3 {
-		w := worker{site: s.core, web: s.core.app.HTTPClient(), rng: s.random(fmt.Sprint("worker ", i))}
+		w := worker{site: s.core, web: s.core.app.HTTPClient(), rng: s.random(fmt.Sprint("worker ", i)), failed: map[*host]time.Time{}}
 		w.web.Timeout = requestTimeout
 		w.web.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: roots}
 		s.background.Go(w.run)
@@ -85,13 +89,19 @@ func (w worker) handle(d delivery) {
 
 // post returns the body of a response with status 200. It fails the run at a status that no fault explains.
 func (w worker) post(path string) (text []byte, ok bool) {
-	h := pick(w.rng, w.site.hosts)
+	hosts := slices.DeleteFunc(slices.Clone(w.site.hosts), func(h *host) bool { return time.Since(w.failed[h]) < avoidHostFor })
+	if len(hosts) == 0 {
+		hosts = w.site.hosts
+		clear(w.failed)
+	}
+	h := pick(w.rng, hosts)
 	target := "https://" + h.Addr(coreHTTPPort) + "/v1/topics/" + readings + "/groups/" + workerGroup + path
 	request, err := http.NewRequestWithContext(w.site.ctx, http.MethodPost, target, nil)
 	w.site.must(err)
 	request.SetBasicAuth(workerGroup, workerPassword)
 	response, err := w.web.Do(request)
 	if err != nil {
+		w.failed[h] = time.Now()
 		return nil, false
 	}
 	defer func() { _ = response.Body.Close() }()
