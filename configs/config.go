@@ -280,7 +280,7 @@ type Sidecar struct {
 	Flush string `koanf:"flush" default:"sync" oneof:"sync|SYNC_FLUSH,async|ASYNC_FLUSH"`
 	// Time between flushes with `flush: async`.
 	FlushInterval Duration `koanf:"flush_interval" default:"500ms" range:"1ms,1m"`
-	// Time that a flush waits for more messages with `flush: sync`. Each acknowledgement of a flushed message waits for it, so it saves flushes only if messages arrive meanwhile. With a window, a route's position is also saved less often if its upstream keeps one, as a Sluice core does.
+	// Time that a flush waits for more messages with `flush: sync`. Each acknowledgement of a flushed message waits for it, so it saves flushes only if messages arrive meanwhile. See docs/forward.md#reduce-flash-wear.
 	FlushWindow Duration `koanf:"flush_window" range:"0s,10s"`
 	// Time for which a stop keeps forwarding while messages are undelivered. 0 stops at once; the backlog stays in the spool.
 	// See docs/install.md#draining-at-a-stop.

@@ -252,8 +252,7 @@ func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts
 	c.Forwarded, c.Filtered, c.Superseded, c.Held, c.Parked = of[outgoing], of[filtered], of[superseded], of[held], of[parked]
 	c.Expired = of[expired]
 	f.lane.count(t.entry.scheduler, c, own)
-	repeatIsHarmless := r.InCursor && !r.Unconfirmed && len(t.route.schedulers) == 1 && of[outgoing] == int64(len(t.fates))
-	if repeatIsHarmless && f.owed == nil && f.live == nil {
+	if t.mayRepeat(r) && of[outgoing] == int64(len(t.fates)) && f.owed == nil && f.live == nil {
 		f.cursor.AdvanceLazily(t.from + of[outgoing])
 		f.lane.set.o.Streams.Passed(f.queue)
 		return nil
@@ -267,6 +266,12 @@ func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts
 	}
 	f.owed = &unrecorded{gap, t.track, t.from + int64(len(t.fates))}
 	return f.recordLossLocked(ctx)
+}
+
+// mayRepeat reports whether it does no harm if a crash returns the accepted messages to the backlog. A stream's limit
+// would count them, and report as lost what has arrived.
+func (t *transmission) mayRepeat(r forward.Result) bool {
+	return r.InCursor && !r.Unconfirmed && len(t.route.schedulers) == 1 && t.policy.Unlimited()
 }
 
 // recordLossLocked writes the gap record that is owed, if any, and then advances its track.

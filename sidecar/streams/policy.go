@@ -78,12 +78,20 @@ type Policy struct {
 	OrderingKey string `json:"ordering_key,omitempty"` // a property; the sharding key
 	Compression string `json:"compression,omitempty"`  // "none", "zstd" or "lz4"; "" is none
 	Poison      Poison `json:"poison,omitempty"`       // Skip
+
+	wholeStore bool // WithDefaults has found MaxBytes to be no less than the store's
+}
+
+// Unlimited reports whether a policy with its defaults neither gives up nor rejects a message while the store has space.
+func (p *Policy) Unlimited() bool {
+	return p.wholeStore && p.MaxMessages == 0 && p.MaxAge == 0 && p.TTL == 0 && p.WhenFull != DropOldest && p.Order != LatestWins
 }
 
 // WithDefaults returns p with the defaults filled in, for a store of so many bytes.
 func (p Policy) WithDefaults(storeBytes int64) Policy {
 	p.AckTimeout = cmp.Or(p.AckTimeout, defaultWait)
 	p.MaxBytes = cmp.Or(p.MaxBytes, storeBytes)
+	p.wholeStore = p.MaxBytes >= storeBytes
 	p.WhenFull = cmp.Or(p.WhenFull, Reject)
 	p.BlockFor = cmp.Or(p.BlockFor, defaultWait)
 	p.Weight = cmp.Or(p.Weight, 1)

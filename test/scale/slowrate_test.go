@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
@@ -40,19 +41,43 @@ const (
 func TestSlowRatesSpareFlash(t *testing.T) {
 	for _, topics := range []int{1, 50} {
 		t.Run(fmt.Sprintf("%d topics", topics), func(t *testing.T) {
-			fixture.Bubble(t, func(t *testing.T) { testSlowRate(t, topics, 0, maxSyncsPerMessage) })
+			fixture.Bubble(t, func(t *testing.T) { testSlowRate(t, slowRate{topics: topics, duration: 2 * time.Minute}) })
 		})
 	}
-	t.Run("with a flush window", func(t *testing.T) {
-		fixture.Bubble(t, func(t *testing.T) { testSlowRate(t, 1, time.Microsecond, maxSyncsWithAWindow) })
-	})
 }
 
-func testSlowRate(t *testing.T, topics int, window time.Duration, maxSyncs float64) {
-	const queues, messages = 4, int(2 * time.Minute / dripPace)
+// Messages that a crash returns to the backlog would count against a stream's limit, so its cursors are saved each second.
+func TestAFlushWindowSparesTheCursorsOfUnlimitedStreams(t *testing.T) {
+	for name, policy := range map[string]streams.Policy{
+		"unlimited": {}, "ttl": {TTL: time.Hour}, "max_age": {MaxAge: time.Hour}, "max_bytes": {MaxBytes: 1 << 20},
+		"max_messages": {MaxMessages: 100}, "drop-oldest": {WhenFull: streams.DropOldest}, "latest-wins": {Order: streams.LatestWins},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.Bubble(t, func(t *testing.T) {
+				policy.Name = streams.DefaultStream
+				syncs := testSlowRate(t, slowRate{topics: 1, duration: 40 * time.Second, flushWindow: time.Microsecond, policies: []streams.Policy{policy}})
+				if spared := syncs < maxSyncsWithAWindow; spared != (name == "unlimited") {
+					t.Errorf("%.2f syncs per message", syncs)
+				}
+			})
+		})
+	}
+}
+
+// A slowRate is a sidecar's settings, and how long it gets messages.
+type slowRate struct {
+	topics                int
+	duration, flushWindow time.Duration
+	policies              []streams.Policy
+}
+
+// testSlowRate returns the syncs per message.
+func testSlowRate(t *testing.T, r slowRate) float64 {
+	const queues = 4
+	topics, messages := r.topics, int(r.duration/dripPace)
 	network := memnet.New()
 	nameServer, upstreamStore := startUpstream(t, network)
-	addr, writes := startSidecar(t, network, nameServer, window)
+	addr, writes := startSidecar(t, network, nameServer, r)
 	client := remoting.NewClient(remoting.ClientOptions{Network: network})
 	runUntilCleanup(t, client.Run)
 	sent := 0
@@ -76,8 +101,8 @@ func testSlowRate(t *testing.T, topics int, window time.Duration, maxSyncs float
 	total := writes.total()
 	pages, syncs := float64(total.pages)/float64(messages), float64(total.syncs)/float64(messages)
 	t.Logf("%.2f pages and %.2f syncs per message: %s", pages, syncs, writes.perMessage(int64(messages)))
-	if pages < 1 || pages > maxPagesPerMessage || syncs < 1 || syncs > maxSyncs {
-		t.Errorf("want 1 to %g pages and 1 to %g syncs per message", maxPagesPerMessage, maxSyncs)
+	if pages < 1 || pages > maxPagesPerMessage || syncs < 1 || syncs > maxSyncsPerMessage {
+		t.Errorf("want 1 to %g pages and 1 to %g syncs per message", maxPagesPerMessage, maxSyncsPerMessage)
 	}
 	forwarded := 0
 	for q := range upstreamStore.Queues() {
@@ -88,6 +113,7 @@ func testSlowRate(t *testing.T, topics int, window time.Duration, maxSyncs float
 	if forwarded != sent {
 		t.Errorf("%d of %d messages were forwarded", forwarded, sent)
 	}
+	return syncs
 }
 
 // startUpstream runs a name server and a broker, and returns the former's address and the latter's store.
@@ -107,17 +133,18 @@ func startUpstream(t *testing.T, network *memnet.Network) (nameServer string, st
 }
 
 // startSidecar runs a sidecar that forwards every topic, and returns its RocketMQ address.
-func startSidecar(t *testing.T, network *memnet.Network, nameServer string, window time.Duration) (addr string, writes *writeCounter) {
+func startSidecar(t *testing.T, network *memnet.Network, nameServer string, r slowRate) (addr string, writes *writeCounter) {
 	t.Helper()
 	dir := t.TempDir()
 	store, writes := startSpool(t, spool.Options{
-		Dir: dir, KeepUnread: true, PackQueues: true, FlushWindow: window, Index: index.Geometry{Slots: 1 << 16, Entries: 1 << 18},
+		Dir: dir, KeepUnread: true, PackQueues: true, FlushWindow: r.flushWindow, Index: index.Geometry{Slots: 1 << 16, Entries: 1 << 18},
 	})
 	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{nameServer}, Network: network})
 	must(t, err)
 	s, err := sidecar.New(sidecar.Options{
 		Dir: dir, EdgeID: "edge", Sockets: sockets.SetOn(network), RocketMQ: sidecar.RocketMQDoor{Listen: "127.0.0.1:0"},
-		Lanes: []sidecar.LaneRule{{Topics: []string{"*"}, Upstream: "up"}},
+		Streams: streams.Settings{Policies: r.policies},
+		Lanes:   []sidecar.LaneRule{{Topics: []string{"*"}, Upstream: "up"}},
 		Upstreams: map[string]sidecar.Upstream{"up": {
 			Name: "up", Sender: sender, Limit: spool.Limit{Messages: 100, Bytes: 1 << 20},
 			Backoff: upstream.Backoff{Min: dripPace, Max: time.Second},
