@@ -58,6 +58,9 @@ func (c Client) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		if err == nil {
 			return conn, nil
 		}
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
 		if errors.Is(err, fs.ErrPermission) {
 			return nil, fmt.Errorf("%s: %w; be root or the user of the service", path, fs.ErrPermission)
 		}
@@ -69,6 +72,9 @@ func (c Client) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 func unanswered(err error) error {
 	if errors.Is(err, io.EOF) {
 		return errors.New("the process ended before it answered")
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("the process does not respond, and may be stopped or overloaded: %w", context.DeadlineExceeded)
 	}
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		return e.Err

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 type number struct{ N int }
@@ -88,6 +90,21 @@ func TestASocketIsReplacedOnlyWhenNobodyServesIt(t *testing.T) {
 		t.Error("taken from who serves it")
 	}
 	if err := (Client{[]string{path}}).Call(t.Context(), "POST", "/half", nil, nil); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAFrozenProcessIsNamedAsTheCause(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "control.sock")
+	frozen, err := Listen(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.listener.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	err = (Client{[]string{path}}).Call(ctx, "POST", "/half", nil, nil)
+	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "does not respond") {
 		t.Error(err)
 	}
 }

@@ -85,7 +85,7 @@ var reasons = []Problem{
 	{codeDisconnected, Warning, "Has lost its connection", "Check that Sluice runs there, and the edge's power and link."},
 	{codeUpstreamFull, Warning, "Has to wait: a broker is short of space", "'sluice status' at that broker names the route to repair. The edge continues by itself."},
 	{codeIDConflict, Warning, "Another user reports under its id", "Give each edge its own edge_id. If this edge has changed its user, run 'sluice edge forget'."},
-	{codeCloneRefused, Warning, "A clone or a restored backup of it was refused", "Let that host in with 'sluice edge admit'. If you have made no copy, revoke the edge."},
+	{codeCloneRefused, Warning, "A clone or a restored backup of it was refused", "Let that host in with 'sluice edge admit' if it is your copy, or the edge itself after a rotation that it has missed. Otherwise revoke the edge."},
 	{codeJoinRefused, Warning, "A host cannot join under this id", "If the host is yours, let it in with 'sluice edge admit'."},
 	{codeHostReplaced, Warning, "A host that was replaced under this id is running", "'sluice edge admit' lets the old host deliver its messages. With --id, it becomes an edge again."},
 	{"edge-cloned", Warning, "Another sidecar has its id", "Give each its own id."},
