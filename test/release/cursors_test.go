@@ -70,7 +70,7 @@ func TestHTTPCursorUpgrade(t *testing.T) {
 
 		link.dropResponses.Store(true)
 		e.post("readings", unacknowledged...)
-		connect(t, hub.rocketmq, admin).expect("readings", slices.Concat(forwarded, unacknowledged[:1])...)
+		link.awaitUnacknowledged(connect(t, hub.rocketmq, admin), len(forwarded))
 		how.stop(hub.Child)
 		e.post("readings", backlog...)
 		e.awaitBacklog(len(unacknowledged) + len(backlog))

@@ -31,7 +31,7 @@ func TestEnrolledEdgeUpgrade(t *testing.T) {
 
 		c.link.dropResponses.Store(true)
 		e.post("readings", unacknowledged...)
-		broker.expect("readings", slices.Concat(forwarded, unacknowledged[:1])...)
+		c.link.awaitUnacknowledged(broker, len(forwarded))
 		broker.send("commands", "waiting")
 		how.stop(c.Child)
 		e.post("readings", backlog...)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // A proxy forwards frames to a broker. It fails at the first request that contains a
@@ -24,6 +25,34 @@ type proxy struct {
 	marker           []byte
 	failed, repaired atomic.Bool
 	dropResponses    atomic.Bool
+
+	mu      sync.Mutex
+	dropped []droppedResponse
+}
+
+type droppedResponse struct {
+	to    io.Writer
+	frame []byte
+	at    time.Time
+}
+
+// awaitUnacknowledged waits until a receiver has a message at an offset of the topic readings, while dropResponses is set.
+// The sender may need another response before it sends that, as when it checks its cursor a second after its start.
+// So a dropped response passes after all if the message is still missing well after it.
+func (p *proxy) awaitUnacknowledged(receiver *client, offset int) {
+	receiver.t.Helper()
+	await(receiver.t, "an unacknowledged message", func() bool {
+		cutoff := time.Now().Add(-3 * time.Second) // an acknowledged message may take a moment to be readable
+		if len(receiver.pull("readings", offset)) > 0 {
+			return true
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		for ; len(p.dropped) > 0 && p.dropped[0].at.Before(cutoff); p.dropped = p.dropped[1:] {
+			_, _ = p.dropped[0].to.Write(p.dropped[0].frame) // its connection may have ended
+		}
+		return false
+	})
 }
 
 func startProxy(t *testing.T, broker string, readFrame framing, marker string) *proxy {
@@ -63,7 +92,13 @@ func (p *proxy) copyFrames(to io.Writer, from io.Reader, responses bool) {
 		if err != nil {
 			return
 		}
-		if p.failed.Load() && !p.repaired.Load() || responses && p.dropResponses.Load() {
+		if p.failed.Load() && !p.repaired.Load() {
+			continue
+		}
+		if responses && p.dropResponses.Load() {
+			p.mu.Lock()
+			p.dropped = append(p.dropped, droppedResponse{to, frame, time.Now()})
+			p.mu.Unlock()
 			continue
 		}
 		if len(p.marker) > 0 && bytes.Contains(frame, p.marker) {

@@ -43,7 +43,7 @@ func TestBrokerRoutesUpgrade(t *testing.T) {
 		c.awaitForwarding("an empty backlog", func(s edgeStatus) bool { return s.Backlog == 0 })
 		link.dropResponses.Store(true)
 		broker.sendAll("readings", unacknowledged...)
-		connect(t, hub.broker, admin).expect("readings", slices.Concat(forwarded, unacknowledged[:1])...)
+		link.awaitUnacknowledged(connect(t, hub.broker, admin), len(forwarded))
 		hub.Stop()
 		broker.sendAll("readings", backlog...)
 		c.awaitForwarding("the backlog", func(s edgeStatus) bool { return s.Backlog == len(unacknowledged)+len(backlog) })

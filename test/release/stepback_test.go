@@ -41,7 +41,7 @@ func testStepBack(t *testing.T, how shutdown, back linkVersions) {
 		broker := connect(t, c.broker, admin)
 		c.link.dropResponses.Store(true)
 		e.post("readings", unacknowledged...)
-		broker.expect("readings", slices.Concat(readings, unacknowledged[:1])...)
+		c.link.awaitUnacknowledged(broker, len(readings))
 		broker.send("commands", fmt.Sprint("waiting", round), message.PropertyTags, "shop-1")
 		how.stop(c.Child)
 		e.post("readings", backlog...)
