@@ -80,7 +80,7 @@ func (e *commandedEdge) consume(commands int64) {
 			ConsumerGroup: []byte("g"), Topic: []byte("orders"), QueueOffset: offset, MaxMsgNums: 25, SysFlag: protocol.PullSubscription, Subscription: []byte("*"),
 		}, nil)
 	}
-	e.request(protocol.UpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: "g", Topic: "orders", CommitOffset: commands}, nil)
+	e.commit(commands)
 }
 
 func TestCommandsWaitThroughRestartsWhateverTheirNumber(t *testing.T) {
@@ -183,6 +183,51 @@ func TestNoPowerCutReleasesAWaitingCommand(t *testing.T) {
 		e.restart()
 		e.wantOldest(0)
 	})
+}
+
+func (e *commandedEdge) pull(offset int64, tags string) {
+	e.request(protocol.PullMessage, &protocol.PullMessageRequest{
+		ConsumerGroup: []byte("g"), Topic: []byte("orders"), QueueOffset: offset, MaxMsgNums: 1, SysFlag: protocol.PullSubscription, Subscription: []byte(tags),
+	}, nil)
+}
+
+func (e *commandedEdge) commit(offset int64) {
+	e.request(protocol.UpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: "g", Topic: "orders", CommitOffset: offset}, nil)
+}
+
+// The group passes the second command after a power cut, and the edge has no record that it was handed out.
+func TestAPowerCutKeepsAPassedCommandOnlyIfItMayHaveBeenSkipped(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after func(*commandedEdge)
+		wantOldest    int64
+	}{
+		"taken":             {func(e *commandedEdge) { e.pull(1, "*") }, func(*commandedEdge) {}, 2},
+		"filtered before":   {func(e *commandedEdge) { e.pull(1, "other"); time.Sleep(2 * time.Second) }, func(*commandedEdge) {}, 1},
+		"filtered later":    {func(*commandedEdge) {}, func(e *commandedEdge) { e.pull(1, "other") }, 1},
+		"skipped by a seek": {func(e *commandedEdge) { e.commit(2); time.Sleep(2 * time.Minute) }, func(*commandedEdge) {}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fixture.Slow(t)
+			bubble(t, func(t *testing.T) { // only the commands from RocketMQ have states
+				e := &commandedEdge{commander: rocketCommander(t), t: t, dir: t.TempDir()}
+				e.sub.To = "orders"
+				disk, left := sure(faultfs.New(e.dir)), filepath.Join(t.TempDir(), "left")
+				e.change = func(s *setup) { s.Spool.FS, s.FS = disk, disk }
+				e.fetch("first")
+				e.consume(1)
+				e.publish("second", "")
+				time.Sleep(time.Minute)
+				c.before(e)
+				fixture.Must(t, disk.Crash(rand.New(rand.NewPCG(1, 2)), left))
+				e.stop()
+				e.dir, e.change = left, nil
+				e.restart()
+				c.after(e)
+				e.commit(2)
+				e.wantOldest(c.wantOldest)
+			})
+		})
+	}
 }
 
 // A power cut under flush: async can take consumed commands from the log, and leave the file that has passed them.

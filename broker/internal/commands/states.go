@@ -21,7 +21,7 @@ const (
 // notes explain the states that an edge reports.
 var notes = map[outcome.State]string{
 	outcome.Unknown:  "the edge has passed it, and does not know what became of it",
-	outcome.Untraced: "it has expired, was deleted or was lost with the store of the edge, which cannot tell whether it was consumed before",
+	outcome.Untraced: "it has expired, was deleted, was being handed out at a crash or was lost with the store of the edge, which cannot tell whether it was consumed before",
 	outcome.Expired:  "its time to live ended before all consumers had it",
 	outcome.Refused:  "the edge cannot store it, or a consumer has rejected it",
 	outcome.Missed:   "it was deleted, dropped or skipped before all consumers had it",

@@ -19,7 +19,7 @@ const (
 	Expired
 	Refused
 	Missed
-	Untraced // it is gone from the edge, where it may have been consumed; users see it as unknown
+	Untraced // the edge keeps it no longer, and it may have been consumed; users see it as unknown
 )
 
 var stateNames = []string{"unknown", "waiting", "stored", "consumed", "expired", "refused", "missed"}

@@ -62,6 +62,11 @@ type Observer interface {
 	Returned(group, topic string, properties []byte)
 }
 
+// A ReadObserver is an Observer that also hears of each read of a topic that it follows.
+type ReadObserver interface {
+	Reads(group, topic string, filtered bool)
+}
+
 // A Position says how far a consumer group has acknowledged a queue.
 type Position struct {
 	Offset   int64

@@ -63,6 +63,26 @@ func (t *Tracker) Follows(topic string) bool {
 	return topics != nil && ((*topics)[topic] || strings.HasPrefix(topic, message.RetryPrefix))
 }
 
+// Reads implements outcome.ReadObserver.
+func (t *Tracker) Reads(group, topic string, filtered bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.content.Sources {
+		switch _, known := s.Unfiltered[group]; {
+		case s.Topic != topic:
+		case filtered && known:
+			delete(s.Unfiltered, group)
+			t.saver.Changed()
+		case !filtered && !known && len(s.Unfiltered) < maxReaders:
+			if s.Unfiltered == nil {
+				s.Unfiltered = map[string]int64{}
+			}
+			s.Unfiltered[strings.Clone(group)] = s.Next
+			t.saver.Changed()
+		}
+	}
+}
+
 // Served implements outcome.Observer. Without a group it is Acknowledged.
 func (t *Tracker) Served(group, topic string, properties []byte) {
 	stamp, state := StampOf(properties), served

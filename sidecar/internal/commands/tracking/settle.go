@@ -106,6 +106,7 @@ func (s *Source) settleEach(commands []command, before, now map[string]outcome.P
 			continue
 		}
 		s.forgetSkippedLocked(c, before, now)
+		s.noteSkipsLocked(c, before, now)
 		state := s.stateLocked(c, now, retries != t.retries.Load())
 		if state != s.Ranges.At(c.to-1) {
 			s.setLocked(c.from, c.to, state)
@@ -142,6 +143,18 @@ func (s *Source) forgetSkippedLocked(c command, before, now map[string]outcome.P
 	}
 }
 
+// noteSkipsLocked moves Unfiltered past a command that a group has passed without getting it, unless a crash explains that.
+func (s *Source) noteSkipsLocked(c command, before, now map[string]outcome.Position) {
+	for group, since := range s.Unfiltered {
+		was, known := before[group]
+		certain := c.logOffset >= s.tracker.content.Doubtful || known && was.Reset != now[group].Reset
+		if certain && since < c.to && now[group].Offset > c.offset && s.Readers[group].At(c.to-1) == outcome.Unknown {
+			s.Unfiltered[group] = c.to
+			s.tracker.saver.Changed()
+		}
+	}
+}
+
 // stateLocked decides on an open command. retrying says that a retry was served since the positions were read.
 func (s *Source) stateLocked(c command, groups map[string]outcome.Position, retrying bool) outcome.State {
 	t := s.tracker
@@ -149,7 +162,10 @@ func (s *Source) stateLocked(c command, groups map[string]outcome.Position, retr
 	queued := t.queued[c.stamp()] > 0
 	pending := queued || hasFeed && (int(c.queue) >= len(fed) || fed[c.queue] <= c.offset)
 	given := s.Readers[noGroup].At(c.to-1) == served
+	takenUnnoticed := false
 	for group, at := range groups {
+		since, unfiltered := s.Unfiltered[group]
+		takenUnnoticed = takenUnnoticed || unfiltered && since < c.to
 		read := s.Readers[group].At(c.to - 1)
 		given = given || read != outcome.Unknown
 		pending = pending || at.Offset <= c.offset || read == returned || read == servedAgain && (at.Retrying || retrying)
@@ -157,6 +173,8 @@ func (s *Source) stateLocked(c command, groups map[string]outcome.Position, retr
 	switch {
 	case given && !pending:
 		return outcome.Consumed
+	case takenUnnoticed && !pending:
+		return outcome.Untraced
 	case c.expired && !t.sent[c.stamp()] && !s.wasReadLocked(c.from, c.to):
 		return t.expiredStateLocked(c.logOffset)
 	}

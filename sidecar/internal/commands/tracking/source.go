@@ -37,6 +37,8 @@ type savedSource struct {
 	Crashed    int64 `json:"crashed,omitempty"`   // the position at the last crash; see content.Doubtful
 	// Readers has the open commands that each consumer group was given.
 	Readers map[string]outcome.Ranges `json:"readers,omitempty"`
+	// Unfiltered has the groups that read without a filter, each with the offset since which it has skipped no command.
+	Unfiltered map[string]int64 `json:"unfiltered,omitempty"`
 }
 
 // Source returns the source with a name, for a downlink that is at an offset.
@@ -99,7 +101,7 @@ func (s *Source) Moved(from, to int64) {
 // rewindLocked forgets the offsets from one on, which the core may have given to other commands.
 func (s *Source) rewindLocked(to int64) {
 	s.Generation, s.Rewound, s.Forgotten = s.Generation+1, to, min(s.Forgotten, to)
-	s.Start, s.Next, s.Stored = min(s.Start, to), to, 0
+	s.Start, s.Next, s.Stored, s.Unfiltered = min(s.Start, to), to, 0, nil
 	for group, read := range s.Readers {
 		s.Readers[group] = read.With(to, math.MaxInt64, outcome.Unknown)
 	}

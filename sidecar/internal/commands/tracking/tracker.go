@@ -5,7 +5,8 @@
 // proves nothing, because it also passes what was deleted, filtered out or skipped.
 //
 // The file is replaced as a whole, and a final state is saved before it is reported. A power cut can lose that a command
-// was handed out. That command stays stored until it is read again, and becomes unknown instead of expired or missed.
+// was handed out. That command becomes unknown instead of expired or missed. It also does once a group that takes every
+// command has passed it. Otherwise it stays stored until it is read again, and keeps all later ones in the spool.
 package tracking
 
 import (
@@ -100,7 +101,7 @@ func (t *Tracker) write() error {
 	snapshot := content{Sources: map[uint32]*Source{}, Doubtful: t.content.Doubtful}
 	for id, s := range t.content.Sources {
 		saved := s.savedSource
-		saved.Readers = maps.Clone(s.Readers)
+		saved.Readers, saved.Unfiltered = maps.Clone(s.Readers), maps.Clone(s.Unfiltered)
 		snapshot.Sources[id] = &Source{savedSource: saved}
 	}
 	t.mu.Unlock()
