@@ -55,7 +55,7 @@ var neighbours = map[string][]string{
 	"internal/rocketmq/queueepoch":        {"protocol/..."},
 	"internal/observe/metrics/exposition": {"internal/observe/metrics", "internal/observe/version"},
 	"internal/observe/health":             {"internal/sched/longlock", "internal/observe/metrics", "protocol"},
-	"internal/delivery/undelivered":       {"internal/observe/health"},
+	"internal/delivery/undelivered":       {"internal/observe/health", "internal/text/units"},
 	"internal/observe/storestatus":        {"internal/cluster/replica"},
 	"cmd/internal/monitor":                {"cmd/internal/serving", "sidecar/status"},
 	"cmd/internal/serving":                {"sidecar", "sidecar/ingest", "sidecar/status"},

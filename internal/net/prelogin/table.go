@@ -13,6 +13,7 @@ package prelogin
 
 import (
 	"cmp"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -20,7 +21,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
-	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -85,7 +85,7 @@ func New(size int64, required func() bool) *Table {
 	limit := max(fdlimit.Share(2*entriesPerSlot*int(min(size/budgetPerSlot, maxSlots)))/2, entriesPerSlot)
 	return &Table{
 		required: required, limit: limit, slots: limit / entriesPerSlot, grace: grace, maxWait: maxWait, sources: map[sourceKey]*source{},
-		bulk: &Table{slots: bulkSlots, grace: bulkGrace, maxWait: wake.Forever, sources: map[sourceKey]*source{}},
+		bulk: &Table{slots: bulkSlots, grace: bulkGrace, maxWait: math.MaxInt64, sources: map[sourceKey]*source{}},
 	}
 }
 
