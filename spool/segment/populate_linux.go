@@ -7,6 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// longPopulate is the size from which handing over the processor costs little, even if all pages are in memory.
+const longPopulate = 128 << 10
+
 var cannotPopulate atomic.Bool
 
 // Populate brings [from, to) of a mapped file into memory, in a system call. What the disk
@@ -16,7 +19,13 @@ func Populate(mapped []byte, from, to int64) {
 		return
 	}
 	from -= from % int64(os.Getpagesize())
-	if unix.Madvise(mapped[from:to], unix.MADV_POPULATE_READ) == unix.EINVAL {
+	var err error
+	if to-from >= longPopulate {
+		err = madviseBlocking(mapped[from:to], unix.MADV_POPULATE_READ)
+	} else {
+		err = unix.Madvise(mapped[from:to], unix.MADV_POPULATE_READ)
+	}
+	if err == unix.EINVAL {
 		cannotPopulate.Store(true)
 	}
 }
