@@ -74,11 +74,19 @@ func (e *commandedEdge) wantOldest(want int64) {
 	}
 }
 
+func (e *commandedEdge) pull(offset int64, tags string) {
+	e.request(protocol.PullMessage, &protocol.PullMessageRequest{
+		ConsumerGroup: []byte("g"), Topic: []byte("orders"), QueueOffset: offset, MaxMsgNums: 25, SysFlag: protocol.PullSubscription, Subscription: []byte(tags),
+	}, nil)
+}
+
+func (e *commandedEdge) commit(offset int64) {
+	e.request(protocol.UpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: "g", Topic: "orders", CommitOffset: offset}, nil)
+}
+
 func (e *commandedEdge) consume(commands int64) {
 	for offset := int64(0); offset < commands; offset += 25 {
-		e.request(protocol.PullMessage, &protocol.PullMessageRequest{
-			ConsumerGroup: []byte("g"), Topic: []byte("orders"), QueueOffset: offset, MaxMsgNums: 25, SysFlag: protocol.PullSubscription, Subscription: []byte("*"),
-		}, nil)
+		e.pull(offset, "*")
 	}
 	e.commit(commands)
 }
@@ -183,16 +191,6 @@ func TestNoPowerCutReleasesAWaitingCommand(t *testing.T) {
 		e.restart()
 		e.wantOldest(0)
 	})
-}
-
-func (e *commandedEdge) pull(offset int64, tags string) {
-	e.request(protocol.PullMessage, &protocol.PullMessageRequest{
-		ConsumerGroup: []byte("g"), Topic: []byte("orders"), QueueOffset: offset, MaxMsgNums: 1, SysFlag: protocol.PullSubscription, Subscription: []byte(tags),
-	}, nil)
-}
-
-func (e *commandedEdge) commit(offset int64) {
-	e.request(protocol.UpdateConsumerOffset, &protocol.UpdateConsumerOffsetRequest{ConsumerGroup: "g", Topic: "orders", CommitOffset: offset}, nil)
 }
 
 // The group passes the second command after a power cut, and the edge has no record that it was handed out.

@@ -62,7 +62,8 @@ type Observer interface {
 	Returned(group, topic string, properties []byte)
 }
 
-// A ReadObserver is an Observer that also hears of each read of a topic that it follows.
+// A ReadObserver hears of each pull or receive from a topic that it follows as an Observer. It is an interface of its own,
+// because broker.Options has released the methods of Observer.
 type ReadObserver interface {
 	Reads(group, topic string, filtered bool)
 }
