@@ -6,11 +6,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
 
 var somewhere = netip.MustParseAddrPort("192.0.2.1:4711")
@@ -81,19 +81,17 @@ func testPutThatCannotWait(t *testing.T) {
 	disk, onDisk := faultyDisk(t, dir)
 	e := start(t, dir, onDisk)
 	e.createTopic("t", 1)
-	flush := make(chan struct{})
-	release := sync.OnceFunc(func() { close(flush) })
+	release := blockFlush(disk)
 	defer release()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	disk.SetHook(onLog(faultfs.Sync, func(faultfs.Op) error { cancel(); <-flush; return nil }))
-	// The first caller may find itself doing the flush; the second waits for it.
+	// The first caller does the flush, which it cannot give up; the second waits for it.
 	first := make(chan error, 1)
 	go func() {
 		_, err := e.broker.Put(context.Background(), "t", somewhere, []message.Message{{Body: []byte("a")}})
 		first <- err
 	}()
-	<-ctx.Done()
+	synctest.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
 	_, err := e.broker.Put(ctx, "t", somewhere, []message.Message{{Body: []byte("b")}})
 	if e := protocol.AsError(err); e == nil || e.Code != protocol.SystemError {
 		t.Errorf("error is %v, want one that does not refuse", err)
