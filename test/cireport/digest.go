@@ -13,6 +13,8 @@ const (
 var (
 	// headline matches the first line of a test's message, of a panic and of a compiler's error.
 	headline = regexp.MustCompile(`^(\s*\S+\.go:\d+:|panic: |fatal error: )`)
+	// running matches a test in the list that follows the panic of a timeout.
+	running = regexp.MustCompile(`^\t\t\S+ \([0-9hms]+\)$`)
 	// access matches the line before each of the two stacks of a data race.
 	access = regexp.MustCompile(`^(Previous )?([Aa]tomic )?([Rr]ead|[Ww]rite) at 0x`)
 )
@@ -26,6 +28,8 @@ func digest(failure string) string {
 		switch {
 		case access.MatchString(line):
 			line = "data race: " + strings.Join(lines[i:min(i+3, len(lines))], " ")
+		case running.MatchString(line):
+			line = "still running: " + line
 		case !headline.MatchString(line):
 			continue
 		}

@@ -28,3 +28,22 @@ node.go:64: log of [broker]:
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
 }
+
+func TestDigestNamesTheTestsThatHang(t *testing.T) {
+	const failure = `panic: test timed out after 55m0s
+	running tests:
+		TestA (54m51s)
+		TestA/b (3s)
+
+goroutine 976 [running]:
+testing.(*M).startAlarm.func1()
+	testing/testing.go:2802 +0x605
+`
+	const want = `panic: test timed out after 55m0s
+still running: TestA (54m51s)
+still running: TestA/b (3s)
+`
+	if got := digest(failure); got != want {
+		t.Errorf("got:\n%s\nwant:\n%s", got, want)
+	}
+}
