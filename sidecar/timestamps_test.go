@@ -266,6 +266,27 @@ func TestUpstreamDatesMessagesWhileTheClockIsNotSet(t *testing.T) {
 	})
 }
 
+// The hosts take turns on one store, as the masters of a pair do.
+func TestStepOfAFormerMasterIsReportedInItsNextTerm(t *testing.T) {
+	fixture.Slow(t)
+	withDatedSite(t, -2*time.Hour, func(s *datedSite) {
+		former := s.edge.spool.Clock()
+		s.read()
+		s.Set(-time.Hour)
+		s.serve()
+		s.expect("", -time.Hour)
+		s.edge.stop()
+		s.start(new(hostclock.Host).Boot())
+		s.Set(0)
+		s.read()
+		s.expect("", -time.Hour, 0)
+		s.edge.stop()
+		s.start(former)
+		former.Observe("upstream core", time.Now(), 0)
+		s.expect("but arose between 2056-01-01T00:00:00Z and", -time.Hour, 0)
+	})
+}
+
 func TestClockThatARebootCorrectsIsReported(t *testing.T) {
 	fixture.Slow(t)
 	withDatedSite(t, time.Hour, func(s *datedSite) {

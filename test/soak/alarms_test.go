@@ -26,6 +26,7 @@ const (
 	refused
 	cloned
 	steppedClock // by any amount
+	steppedSlave // in an earlier round; see carryClockSteps
 	wrongClock   // by enough to be reported, here or at the core
 	revoking     // at the core
 	shortOfSpace // the core is
@@ -74,7 +75,7 @@ var alarms = map[string]cause{
 	replacedCode:      refused,
 	clockWrongCode:    wrongClock,
 	clocksDifferCode:  wrongClock,
-	timestampsCode:    steppedClock | wrongClock, // an edge that has just booted believes its core
+	timestampsCode:    steppedClock | steppedSlave | wrongClock, // an edge that has just booted believes its core
 
 	"command-unclaimed": revoking,
 	"backlog-at-risk":   shortOfSpace,

@@ -134,6 +134,7 @@ func (s *soak) skip(d time.Duration) {
 	s.nights.Add(int64(d))
 	for _, h := range append(s.hosts(), s.edgeOf(single).spare) {
 		h.clock.Set(s.skipped())
+		h.stepped.Store(true)
 	}
 }
 

@@ -34,6 +34,16 @@ func (h *host) setClock(ahead time.Duration) {
 	}
 	h.logf("the clock of %s is off by %v", h.name, ahead.Truncate(time.Second))
 	h.clock.Set(h.site.skipped() + ahead)
+	h.stepped.Store(true)
+}
+
+// carryClockSteps takes the steps of a pair's slave into the next round. Only a master dates its earlier messages
+// again, so a slave reports their wrong times at its next election.
+func (at *site) carryClockSteps(master *host) {
+	master.stepped.Store(false)
+	if at.kind == pair && slices.ContainsFunc(at.stores, func(h *host) bool { return h.stepped.Load() }) {
+		at.causes.add(steppedSlave)
+	}
 }
 
 // setDate steps the host's clock to a date.

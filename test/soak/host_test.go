@@ -38,6 +38,8 @@ type host struct {
 	admin *http.Client
 	clock *wallclock.Clock
 
+	stepped atomic.Bool // the clock, since the host last ended a round as the master
+
 	boots  *rand.Rand
 	booted atomic.Int64                  // seconds of the real monotonic clock
 	child  atomic.Pointer[harness.Child] // nil unless the process should respond

@@ -101,7 +101,7 @@ func (s *soak) settle() {
 	s.checkLedger()
 	for _, at := range s.sites() {
 		at.causes.endRound()
-		at.noteTenure()
+		at.carryClockSteps(at.noteTenure().master)
 	}
 	s.fetched, s.settled = position, time.Now()
 	s.logf("settled after %v", time.Since(ended).Round(time.Second))
