@@ -7,6 +7,9 @@ type Config struct {
 	Roles []string `koanf:"roles" default:"namesrv,broker,sidecar" oneof:"namesrv,broker,sidecar,controller"`
 	// Data directory. Each role has a subdirectory.
 	Data string `koanf:"data" default:"./sluice-data" format:"path"`
+	// The id that `sluice init` has also written into the data directory. The process starts on no other directory, except a
+	// replica on an empty one. See docs/troubleshooting.md#the-data-disk-is-missing.
+	DataID string `koanf:"data_id"`
 	// A replicated group, declared in one file for all its hosts. See docs/replicate.md.
 	Cluster Cluster `koanf:"cluster"`
 	// Logs go to stderr.
@@ -204,7 +207,7 @@ type Broker struct {
 	Name string `koanf:"name" default:"broker-a" conf:"brokerName"`
 	// Broker ID. 0 is the master of its name.
 	ID int64 `koanf:"id" conf:"brokerId"`
-	// Name servers to register with.
+	// Name servers to register with. In a process with the role `namesrv`, the default is its own.
 	Namesrv []string `koanf:"namesrv" default:"127.0.0.1:9876" conf:"namesrvAddr"`
 	// Whether messages are flushed before they are acknowledged (group commit) or in the background.
 	Flush string `koanf:"flush" default:"sync" oneof:"sync|SYNC_FLUSH,async|ASYNC_FLUSH" conf:"flushDiskType"`

@@ -8,7 +8,7 @@
 // These sources are merged key by key. Later ones win:
 //
 //  1. The defaults.
-//  2. A YAML file or a broker.conf of up to 4 MiB, named by `-c FILE` or `SLUICE_CONFIG`.
+//  2. A YAML file or a broker.conf of up to 4 MiB, named by `-c FILE` or `SLUICE_CONFIG`, or else `./sluice.yaml` if that exists.
 //  3. Environment variables: `broker.store.max_bytes` is `SLUICE_BROKER_STORE_MAX_BYTES`.
 //  4. `--set key=value` flags.
 //  5. An overlay from the core. See docs/manage.md.

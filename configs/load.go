@@ -157,6 +157,7 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	if err := c.applyCluster(l.machine, l.Outside); err != nil {
 		return nil, err
 	}
+	c.registerWithOwnNamesrv()
 	c.completeUpstreams(b.expansions, l.Outside)
 	c.collectLogins(l.Values)
 	c.routeToSoleUpstream()

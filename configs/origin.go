@@ -104,6 +104,12 @@ func (c *Config) given(key string) bool {
 	return ok && o.Source != FromDefault
 }
 
+// Sets reports whether anything but the defaults has set a key, or a key in a section.
+func (c *Config) Sets(key string) bool {
+	first, _ := c.firstBelow(key)
+	return c.given(key) || first.Source != FromDefault
+}
+
 // nearestOrigin finds the origin of a key or of what contains or makes it up, so that a problem
 // with a whole section points at something.
 func (c *Config) nearestOrigin(key string) Origin {

@@ -17,7 +17,8 @@ import (
 
 // Options say where a node finds its configuration. Set overrides Environ, which overrides File. Keys that none of
 // them sets have the defaults of "sluice run", which are all roles on fixed ports: set at least roles and data.
-// A sidecar without sidecar.upstreams forwards to a name server at 127.0.0.1:9876.
+// A sidecar without sidecar.upstreams forwards to a name server at 127.0.0.1:9876. Data that a File has run does not
+// open without one.
 type Options struct {
 	File    string    // a YAML file; empty: none
 	Environ []string  // for SLUICE_ variables and the file's placeholders, as from os.Environ; nil: none

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,15 +23,26 @@ import (
 // addConfigFlags gives a command -c and --set, and returns what loads the configuration once
 // they are parsed.
 func addConfigFlags(cmd *cobra.Command, s streams) func() configs.Loader {
-	file := cmd.Flags().StringP("config", "c", "", "configuration `FILE` (YAML, or a broker.conf); default: $"+configs.FileVariable)
+	file := cmd.Flags().StringP("config", "c", "", "configuration `FILE` (YAML, or a broker.conf); default: $"+configs.FileVariable+", or ./"+defaultConfigFile+" if it exists")
 	set := cmd.Flags().StringArray("set", nil, "override one `key=value` of the file and the environment; repeatable")
 	return func() configs.Loader {
 		l := configs.Loader{File: *file, Environ: s.environ, Set: *set}
-		if l.File == "" {
-			l.File = l.Variable(configs.FileVariable)
-		}
+		l.File = cmp.Or(l.File, l.Variable(configs.FileVariable), fileInWorkingDir())
 		return l
 	}
+}
+
+// fileInWorkingDir returns the default configuration file if it exists, or else "".
+func fileInWorkingDir() string {
+	if _, err := os.Lstat(defaultConfigFile); err != nil { // also in a directory that is closed to this user
+		return ""
+	}
+	return defaultConfigFile
+}
+
+// namesFile reports whether -c or the environment names a configuration file.
+func namesFile(cmd *cobra.Command, environ []string) bool {
+	return cmd.Flag("config").Value.String() != "" || configs.Loader{Environ: environ}.Variable(configs.FileVariable) != ""
 }
 
 // expandDataDir expands ~ and placeholders in a data directory as run does. Variables for other keys

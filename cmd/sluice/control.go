@@ -28,7 +28,7 @@ type controlFlags struct {
 // addProcessFlags gives a command --data and --instance.
 func addProcessFlags(cmd *cobra.Command) *controlFlags {
 	f := &controlFlags{cmd: cmd}
-	cmd.Flags().StringVar(&f.data, "data", "", "use the local process with this data `DIR`; default: ./sluice-data, then the installed service")
+	cmd.Flags().StringVar(&f.data, "data", "", "use the local process with this data `DIR`; default: that of ./sluice.yaml, ./sluice-data, then the installed service")
 	cmd.Flags().StringVar(&f.instance, "instance", "", "use the local service sluice@`NAME`")
 	cmd.MarkFlagsMutuallyExclusive("data", "instance")
 	return f
@@ -123,7 +123,12 @@ func (f *controlFlags) dataDirs() ([]string, error) {
 	if file != "" {
 		return []string{data}, err
 	}
-	return append([]string{data}, installedData("sluice", "/var/lib/sluice")...), err
+	dirs := append([]string{data}, installedData("sluice", "/var/lib/sluice")...)
+	// The file that run would use comes first. A mistake in it must not hide a process that is running.
+	if own, err := configs.DataOf(fileInWorkingDir()); err == nil && !sameFile(own, data) && own != data {
+		dirs = slices.Insert(dirs, 0, own)
+	}
+	return dirs, err
 }
 
 // installedData is where a unit of the package has its data: by its file and, since that may be

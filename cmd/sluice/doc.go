@@ -30,7 +30,7 @@
 // # Choosing the server
 //
 // Commands that manage a running process, such as `status`, `reload` and `dlq`, use its control socket, so run them as
-// its user or as root. They look in `./sluice-data`, then at the installed service. Select another process with
+// its user or as root. They look in the data directory of `./sluice.yaml`, in `./sluice-data`, and then at the installed service. Select another process with
 // `--data DIR`, `--instance NAME`, `-c FILE`, `$SLUICE_DATA` or `$SLUICE_CONFIG`. With `--edge ID`, they call that edge through
 // its core instead.
 //

@@ -121,9 +121,7 @@ func announceToken(cmd *cobra.Command, core node.Contact, token *enroll.Token) e
 
 // loadAuthority returns a core's configuration and its authority.
 func loadAuthority(loader configs.Loader) (*configs.Config, *enroll.Authority, error) {
-	if loader.File = cmp.Or(loader.File, loader.Variable(configs.FileVariable)); loader.File == "" && exists(defaultConfigFile) {
-		loader.File = defaultConfigFile
-	}
+	loader.File = cmp.Or(loader.File, loader.Variable(configs.FileVariable), fileInWorkingDir())
 	loader.Outside = true
 	c, err := loader.Load()
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
+	"github.com/sluicemq/sluice/internal/text/shell"
 )
 
 func newInit(s streams) *cobra.Command {
@@ -27,10 +28,15 @@ except the package's configuration if it was never changed or run.
 If the first --address is this host's, the name server (9876) and the broker (10911) accept applications on other hosts.
 Otherwise, as behind NAT, they stay on loopback unless --applications names an address of this host.
 
+The file and the data directory get the same id, and the core starts on no other directory. To begin again without
+the data, or to move a core that has not run yet, use --claim: it gives a directory the id of the existing file,
+and deletes nothing.
+
 For a replicated core, list all hosts with --members and their gateways with --address, and copy the files to each.`,
 		Example: `  sluice init --address core.example.com:9443 -c /etc/sluice/core.yaml
   sluice init --address core.example.com:9443 --http 0.0.0.0:9890 --console 127.0.0.1:9880
-  sluice init --address a.example.com:9443,b.example.com:9443 --members a=10.0.0.21,b=10.0.0.22,c=10.0.0.23`,
+  sluice init --address a.example.com:9443,b.example.com:9443 --members a=10.0.0.21,b=10.0.0.22,c=10.0.0.23
+  sluice init --claim -c /etc/sluice/core.yaml`,
 		Args: cobra.NoArgs,
 	}
 	target, asJSON := addSetupFlags(cmd, s), addJSONFlag(cmd)
@@ -41,17 +47,29 @@ For a replicated core, list all hosts with --members and their gateways with --a
 	cmd.Flags().StringVar(&ports.http, "http", "", "serve the HTTP API for applications at `HOST:PORT`, such as 0.0.0.0:9890; beyond loopback it uses TLS")
 	cmd.Flags().StringVar(&ports.console, "console", "", "serve the console and metrics at a loopback `HOST:PORT`, such as 127.0.0.1:9880")
 	cmd.MarkFlagsMutuallyExclusive("applications", "members")
+	claim := cmd.Flags().Bool("claim", false, "only let the existing configuration start on its data directory, or on that of --data")
+	for _, other := range []string{"address", "members", "applications", "http", "console", "json"} {
+		cmd.MarkFlagsMutuallyExclusive("claim", other)
+	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := target()
 		if err != nil {
 			return err
 		}
-		files, err := coreFiles(cmd.Context(), c, *addresses, *members, *applications, ports)
+		if *claim {
+			return runClaim(cmd, c, s.environ)
+		}
+		id := c.dataID()
+		files, err := coreFiles(cmd.Context(), c, id, *addresses, *members, *applications, ports)
 		if err == nil {
 			err = c.create(files...)
 		}
 		if err != nil {
 			return err
+		}
+		// The files may be for another host. A replica gives an empty directory the id itself.
+		if err := c.claim(&configs.Config{Data: c.data, DataID: id}); err != nil && len(*members) == 0 {
+			cmd.PrintErrf("warning: cannot write the data directory: %v; the core starts only after 'sluice init --claim -c %s' on its host\n", err, shell.Quote(c.shown))
 		}
 		var paths []string
 		for _, f := range files {
@@ -84,7 +102,7 @@ func (p corePorts) sections() string {
 }
 
 // coreFiles returns the files of a new core. The configuration comes last, so that it never lacks the others.
-func coreFiles(ctx context.Context, c setup, addresses, members []string, applications string, ports corePorts) ([]newFile, error) {
+func coreFiles(ctx context.Context, c setup, dataID string, addresses, members []string, applications string, ports corePorts) ([]newFile, error) {
 	listen, err := gatewayListen(addresses)
 	if err != nil {
 		return nil, err
@@ -104,6 +122,7 @@ func coreFiles(ctx context.Context, c setup, addresses, members []string, applic
 	secret := func() []byte { return []byte(rand.Text() + rand.Text() + "\n") }
 	layout, peers := "roles: [namesrv, broker] # on loopback", ""
 	text := fmt.Sprintf(`data: %s
+data_id: %s # the core starts only on the directory with this id
 
 gateway:
   listen: %s
@@ -116,7 +135,7 @@ access:
   authentication: true
   authorization: true
   admin: {user: admin, password_file: %s}
-`, yamlText(c.data), yamlText(listen), yamlText(strings.Join(addresses, ",")), add("authority.pem", authority.PEM()), ports.sections(), add("admin.secret", secret()))
+`, yamlText(c.data), yamlText(dataID), yamlText(listen), yamlText(strings.Join(addresses, ",")), add("authority.pem", authority.PEM()), ports.sections(), add("admin.secret", secret()))
 	if len(members) > 0 {
 		layout, peers = "cluster:\n  members:", "  peer_secret_file: "+add("peer.key", secret())+"\n"
 		for _, member := range members {

@@ -55,6 +55,9 @@ func TestInitOverwritesNothingAndChecksItsInput(t *testing.T) {
 	call(t, nil, "init", "--address", "core.example.com:9443", "--applications", "localhost", "-c", file).want(t, exitOK, "edge token")
 	call(t, nil, "config", "check", file).want(t, exitOK)
 	for path := range filesIn(t, dir) {
+		if filepath.Base(path) == "data-id" { // no secret
+			continue
+		}
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v, %v", path, info.Mode(), err)
 		}

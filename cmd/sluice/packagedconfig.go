@@ -54,7 +54,7 @@ func isUnusedPackagedConfig(file, data string) bool {
 
 // preferPackagedConfig sets -c to the package's file if root names no place, and the working directory has no file.
 func preferPackagedConfig(cmd *cobra.Command, environ []string) {
-	named := cmd.Flags().Changed("config") || cmd.Flags().Changed("data") || configs.Loader{Environ: environ}.Variable(configs.FileVariable) != ""
+	named := namesFile(cmd, environ) || cmd.Flags().Changed("data")
 	if !named && os.Geteuid() == 0 && !exists(defaultConfigFile) && exists(packagedConfig) {
 		_ = cmd.Flags().Set("config", packagedConfig) // it takes any text
 	}

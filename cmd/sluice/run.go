@@ -25,8 +25,10 @@ func newRun(s streams) *cobra.Command {
 		Use:   "run",
 		Short: "Run a sidecar, broker, name server or controller",
 		Long: `Run the configured roles until SIGTERM or SIGINT, then stop cleanly within 10 s.
-Without a file, everything runs on loopback: a sidecar, and as its upstream a name server and a broker.
-The broker also serves gRPC clients, if port 8081 is free.
+Without -c, the file is ./sluice.yaml if that exists.
+
+Without any file, everything runs on loopback: a sidecar, and as its upstream a name server and a broker.
+The broker also serves gRPC clients, if port 8081 is free. Data that a file has run does not open that way.
 
 To apply a new configuration, change the file, send SIGHUP or run 'sluice reload'.`,
 		Example: `  sluice run
@@ -42,7 +44,7 @@ To apply a new configuration, change the file, send SIGHUP or run 'sluice reload
 		signal.Ignore(syscall.SIGPIPE) // a write to a closed pipe then fails instead of killing the process
 		cmd.Root().SetOut(logwriter.New(cmd.OutOrStdout()))
 		cmd.Root().SetErr(logwriter.New(cmd.ErrOrStderr()))
-		o := node.Options{Loader: loader(), LastGood: *lastGood, Log: cmd.ErrOrStderr()}
+		o := node.Options{Loader: loader(), FileByDefault: !namesFile(cmd, s.environ), LastGood: *lastGood, Log: cmd.ErrOrStderr()}
 		if cmd.Flags().Changed("data") {
 			o.Loader.Set = append(o.Loader.Set, "data="+*data)
 		}
@@ -53,7 +55,7 @@ To apply a new configuration, change the file, send SIGHUP or run 'sluice reload
 				return usagef("--pprof: %q is not a loopback address such as 127.0.0.1:6060", *profile)
 			}
 		}
-		err := node.RunService(cmd.Context(), o, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n) })
+		err := node.RunService(cmd.Context(), o, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n, o) })
 		if _, ok := errors.AsType[node.ConfigError](err); ok {
 			return usageError{err}
 		}
@@ -77,7 +79,7 @@ func flushLog(root *cobra.Command, failure error) {
 }
 
 // printBanner says what runs where and, when the whole chain runs, what to try.
-func printBanner(w io.Writer, n *node.Node) {
+func printBanner(w io.Writer, n *node.Node, o node.Options) {
 	c := n.Config()
 	fmt.Fprintln(w, version.Get())
 	for _, a := range n.Listeners() {
@@ -85,6 +87,9 @@ func printBanner(w io.Writer, n *node.Node) {
 	}
 	if url := n.ConsoleURL(); url != "" {
 		fmt.Fprintf(w, "  %-18s %s\n", "console", url)
+	}
+	if o.FileByDefault && o.Loader.File != "" {
+		fmt.Fprintf(w, "  %-18s ./%s\n", "configuration", o.Loader.File)
 	}
 	fmt.Fprintf(w, "  %-18s %s\n", "data", c.Data)
 	for _, store := range []struct{ role, dir string }{{configs.RoleBroker, c.Broker.Store.Dir}, {configs.RoleSidecar, c.Sidecar.Store.Dir}} {

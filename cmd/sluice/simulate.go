@@ -73,7 +73,10 @@ card's write amplification.`,
 
 func (c *simulateCommand) run(ctx context.Context, w io.Writer) error {
 	loader := c.loader()
-	loader.File, loader.Outside = cmp.Or(loader.File, c.installedFile()), true
+	loader.Outside = true
+	if !namesFile(c.process.cmd, loader.Environ) {
+		loader.File = cmp.Or(c.installedFile(), loader.File)
+	}
 	config, err := loader.Load()
 	if err != nil {
 		return usageError{err}

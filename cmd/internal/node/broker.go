@@ -122,7 +122,7 @@ func (n *Node) brokerOptions(c *configs.Config) (broker.Options, error) {
 	}
 	return broker.Options{
 		Listen: b.Listen, VIPChannel: brokerOpensVIP(c), Advertise: n.routeAddress(b.Advertise, b.TLS),
-		Cluster: b.Cluster, Name: b.Name, ID: b.ID, NameServers: b.Namesrv,
+		Cluster: b.Cluster, Name: b.Name, ID: b.ID, NameServers: n.nameServers(c),
 		Dir: StoreDir(c, configs.RoleBroker), FS: n.options.FS, Access: n.auth.control, Signer: n.auth.signer,
 		AutoCreateTopics: b.AutoCreateTopic, DefaultQueues: int(b.DefaultQueues), TagsOnly: !b.PropertyFilter,
 		DelayLevels: levels, MaxDelay: time.Duration(b.MaxDelay), NoRecall: !b.Recall, Deduplicate: b.Deduplicate,

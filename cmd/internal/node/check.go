@@ -28,6 +28,7 @@ func Check(c *configs.Config, running bool) []configs.Problem {
 	k := &checker{c: c, log: log, certs: certs.NewCache(log, func() {})}
 	k.memory(os.LookupEnv, resources.ReadCgroupLimit(os.DirFS("/")))
 	k.directories()
+	k.add("data", checkDataID(c))
 	k.secrets()
 	for _, l := range configuredListeners(c) {
 		k.listener(l, running)

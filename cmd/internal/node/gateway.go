@@ -34,7 +34,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 	}
 	o.AllNameServers = o.NameServers
 	if c.Has(configs.RoleBroker) {
-		o.AllNameServers = c.Broker.Namesrv
+		o.AllNameServers = n.nameServers(c)
 	}
 	if c.Gateway.Authority != "" {
 		if o.Authority, err = certs.LoadAuthority(c.Gateway.Authority); err != nil {

@@ -23,7 +23,7 @@ func (n *Node) openGRPC(c *configs.Config, inputs *sockets.Set) error {
 	}
 	name, security := BrokerGRPC, c.Broker.TLS
 	o := grpcapi.Options{
-		Engine: brokerEngine{n}, NameServers: c.Broker.Namesrv, Broker: c.Broker.Name, MaxMessage: int(c.Broker.MaxMessage),
+		Engine: brokerEngine{n}, NameServers: n.nameServers(c), Broker: c.Broker.Name, MaxMessage: int(c.Broker.MaxMessage),
 		Network: n.clusterNetwork(c, n.options.Network), Signer: n.auth.signer, Budget: n.budget.GRPC,
 	}
 	if role == configs.RoleSidecar {

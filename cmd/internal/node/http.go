@@ -27,7 +27,7 @@ func (n *Node) openHTTP(c *configs.Config, inputs *sockets.Set) error {
 	}
 	log := n.log.With("listener", BrokerHTTP)
 	brokers := corehttp.New(corehttp.Options{
-		Engine: brokerEngine{n}, Cluster: c.Broker.Cluster, NameServers: c.Broker.Namesrv,
+		Engine: brokerEngine{n}, Cluster: c.Broker.Cluster, NameServers: n.nameServers(c),
 		Network: n.clusterNetwork(c, n.options.Network), Signer: n.auth.signer, Logger: log,
 	})
 	path, err := ingest.New(ingest.Options{Store: brokers.Store, Access: n.auth.control, Logger: log})

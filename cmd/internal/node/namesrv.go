@@ -11,6 +11,14 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
+// nameServers returns those with which the node's broker registers. Its own may have selected its port.
+func (n *Node) nameServers(c *configs.Config) []string {
+	if c.UsesOwnNamesrv() && portOf(c.Namesrv.Listen) == "0" {
+		return []string{loopbackIfWildcard(n.Addr(Namesrv))}
+	}
+	return c.Broker.Namesrv
+}
+
 func (n *Node) openNamesrv(c *configs.Config) error {
 	tlsConfig, err := n.coreTLS(c.Namesrv.TLS)
 	if err != nil {

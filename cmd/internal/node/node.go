@@ -45,6 +45,8 @@ const stopTimeout = 10 * time.Second
 type Options struct {
 	// Loader reads the configuration, at Open and at every reload.
 	Loader configs.Loader
+	// FileByDefault says that nobody has named Loader.File, so it must not take over the data of another file.
+	FileByDefault bool
 	// LastGood is the file that keeps the last good configuration across restarts. Empty: none.
 	LastGood string
 	// Log receives the log in the configured format. Nil discards it.
@@ -170,6 +172,7 @@ func (n *Node) open(inputs *sockets.Set) error {
 		}
 		return err
 	}
+	n.recordOwner(c)
 	var target reload.Process = reloadTarget{n}
 	if n.replication != nil {
 		target = replicatedReload{n.replication, reloadTarget{n}}
@@ -194,6 +197,9 @@ func (n *Node) open(inputs *sockets.Set) error {
 }
 
 func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
+	if err := n.admitData(c); err != nil {
+		return err
+	}
 	if err := n.identity.CheckDiskPresent(c); err != nil {
 		return err
 	}

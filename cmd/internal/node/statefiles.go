@@ -34,11 +34,16 @@ func (n *Node) stateFS(dir string) (segment.FS, error) {
 	return n.states[dir].On(nil), nil
 }
 
+// storeRecordDir returns the directory that records that a role has a store. Each role has its own, because processes
+// with different roles may share the data directory.
+func storeRecordDir(c *configs.Config, role string) string {
+	return filepath.Join(c.Data, role+"-state")
+}
+
 // checkStoreExists reports a loss if the data directory knows a store of the role that is gone, as when its disk is
 // not mounted. The caller opens the store, and then calls record.
 func (n *Node) checkStoreExists(c *configs.Config, role string, fsys segment.FS) (record func(), err error) {
-	// Each role has its own record, because processes with different roles may share the data directory.
-	recordDir := filepath.Join(c.Data, role+"-state")
+	recordDir := storeRecordDir(c, role)
 	recordFS, err := n.stateFS(recordDir)
 	if err != nil {
 		return nil, err

@@ -10,11 +10,11 @@ import (
 func MountAdvice(data string) string {
 	data, _ = filepath.Abs(data) // it fails only without a working directory
 	return fmt.Sprintf("the data directory %s has no usable identity, and is now on the file system mounted at %s; "+
-		"if this edge has joined before, mount its disk, or else run 'sluice join'", data, mountPoint(data))
+		"if this edge has joined before, mount its disk, or else run 'sluice join'", data, MountPoint(data))
 }
 
-// mountPoint returns the root of the file system that has an absolute path, which need not exist.
-func mountPoint(path string) string {
+// MountPoint returns the root of the file system that has an absolute path, which need not exist.
+func MountPoint(path string) string {
 	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 		var own, parent syscall.Stat_t
 		if syscall.Stat(path, &own) == nil && syscall.Stat(filepath.Dir(path), &parent) == nil && own.Dev != parent.Dev {

@@ -129,6 +129,7 @@ var specs = []Spec{
 	{Name: "holes.json"},
 	{Name: "lock"},
 	{Name: manifestName},
+	{Name: "owner.json"},
 	{Name: problemsName, Policy: Report, Effect: "losses that an earlier run found may not be listed", Fix: "Search the log for them"},
 	{Name: "losses.json", Policy: Report, Effect: "earlier damage to the log may no longer be counted", Fix: "Look into quarantine/"},
 	{Name: "import-*.json", Policy: Refuse, Effect: "the import continues from an earlier position"},
