@@ -79,8 +79,8 @@
 // # Followers
 //
 // A follower builds its own queues, index and checkpoint. It never reads or writes the cursor files, and never
-// removes abort, so a promotion is a start after a crash. It ends a segment where its leader did, and punches a
-// hole into the rest of a short one.
+// removes abort, so a promotion is a start after a crash; a clean shutdown is only noted in that file. It ends a
+// segment where its leader did, and punches a hole into the rest of a short one.
 //
 // Tombstones are applied before the records after them, in the order of a topic deletion. One may lie beyond the
 // follower's end; a start moves it back there, and the leader sends it again. Apache sends none, so a queue that

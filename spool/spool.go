@@ -86,7 +86,11 @@ func (s *Spool) stop() (err error) {
 	}
 	s.retention.SaveClock()
 	if s.checkpoints.Offset() < s.log.End() || s.o.Role == Follower {
-		return nil // as after a crash: uncommitted records follow the checkpoint, or the leader has more
+		// The next start is as after a crash: uncommitted records follow the checkpoint, or the leader has more.
+		if err := s.dir.MarkPaused(); err != nil {
+			s.o.Logger.Warn("cannot record the clean shutdown; 'sluice spool verify' will show a crash", "err", err)
+		}
+		return nil
 	}
 	return s.dir.MarkStopped()
 }

@@ -73,7 +73,7 @@ type logState struct {
 }
 
 func logStateOf(s *offline.Store, end offline.End) logState {
-	return logState{Directory: s.Dir(), Crashed: s.Crashed() || end.Torn, Torn: end.Torn, Begin: s.Begin(), End: end.Offset}
+	return logState{Directory: s.Dir(), Crashed: !s.StoppedInOrder() || end.Torn, Torn: end.Torn, Begin: s.Begin(), End: end.Offset}
 }
 
 func (l logState) lastStop() string {

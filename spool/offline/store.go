@@ -3,7 +3,7 @@
 // and needs no right to write. A copied card or a read-only medium will do.
 //
 //	<dir>/lock                                      locked while a process uses the store
-//	<dir>/abort                                     there after a crash
+//	<dir>/abort                                     there after a crash, and in a slave's store
 //	<dir>/checkpoint                                up to where log and queues are on disk
 //	<dir>/cursors.json, deleted.json, losses.json, format.json   ours only
 //	<dir>/commitlog/<offset of its first byte>      records, one behind the other
@@ -150,7 +150,17 @@ func (s *Store) takeLock() error {
 	return errors.Join(err, f.Close())
 }
 
-// Crashed tells whether the store was left without a clean stop.
+// StoppedInOrder reports whether the last process shut down cleanly. A replica's store can be Crashed even so.
+func (s *Store) StoppedInOrder() bool {
+	if !s.Crashed() {
+		return true
+	}
+	last, _ := s.lastRun() // without the lock file, the marker decides
+	return !last.Foreign && storedir.IsPaused(segment.OS(), s.dir)
+}
+
+// Crashed tells whether the next start recovers as after a crash. It always does on a slave, whose cursors and
+// queues may be ahead of its log or behind it.
 func (s *Store) Crashed() bool {
 	_, err := os.Stat(s.path("abort"))
 	return err == nil

@@ -43,6 +43,8 @@ func TestGuides(t *testing.T) {
 	fixture.Must(t, err)
 	sessions := readGuides(t)
 	sessions["examples"] = exampleSteps
+	sessions["restore-from-backup"] = restoreSteps(true)
+	sessions["restore-from-last-host"] = restoreSteps(false)
 	for name, steps := range sessions {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

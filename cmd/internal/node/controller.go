@@ -24,10 +24,13 @@ func (n *Node) openController(c *configs.Config) error {
 		return err
 	}
 	section, self := &c.Controller, c.Controller.Self()
+	_, replication, _ := c.Replicated()
 	o := controller.Options{
 		ID: self.ID, Dir: filepath.Join(c.Data, configs.RoleController), Listen: section.PeerListen, Advertise: self.Address, AdminAddress: adminAddress,
 		Bootstrap: c.Cluster.Declared(), Secrets: secrets, Timeout: time.Duration(section.Timeout),
-		Network: n.options.Network, Logger: n.log.With("role", configs.RoleController),
+		ManualMaster:   replication.Role == configs.ReplicationMaster,
+		PromotedByHand: func() bool { return n.Replica() != nil && n.Replica().PromotedByHand() }, // the replica is opened later
+		Network:        n.options.Network, Logger: n.log.With("role", configs.RoleController),
 	}
 	for _, peer := range section.Voters() {
 		o.Peers = append(o.Peers, controller.Peer(peer))

@@ -33,6 +33,21 @@ func (s *boltStore) createBuckets() error {
 	})
 }
 
+func (s *boltStore) erase(i identity) error {
+	return s.transact(true, func(tx *bolt.Tx) error {
+		for _, name := range buckets {
+			if err := tx.DeleteBucket(name); err != nil {
+				return err
+			}
+		}
+		inside := &boltStore{func(_ bool, f func(*bolt.Tx) error) error { return f(tx) }}
+		if err := inside.createBuckets(); err != nil {
+			return err
+		}
+		return i.save(inside)
+	})
+}
+
 func (s *boltStore) view(bucket []byte, f func(*bolt.Bucket) error) error {
 	return s.transact(false, inBucket(bucket, f))
 }

@@ -50,7 +50,9 @@ type Controller struct {
 
 	identity  atomic.Pointer[identity]
 	admitting longlock.Mutex
-	admitted  chan struct{} // closed once identity.Cluster is set
+	admitted  chan struct{} // closed once identity.Cluster is set; only Run's goroutine replaces it
+
+	hasRun bool // Raft has been started, so table may have records; only for Run's goroutine
 }
 
 // Open locks and verifies the state, and binds the peer port. Nothing is served until Run.
@@ -124,9 +126,15 @@ func (c *Controller) participate(ctx context.Context) error {
 	if err := c.foundAlone(); err != nil {
 		return err
 	}
+	if !c.hasRun {
+		if err := c.leaveLostCluster(ctx); err != nil {
+			return err
+		}
+	}
 	if err := c.watchDisk(ctx, c.admitted); err != nil || ctx.Err() != nil {
 		return err
 	}
+	c.hasRun = true
 	return c.runMember(ctx)
 }
 

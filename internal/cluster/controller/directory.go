@@ -191,6 +191,16 @@ func (d *directory) reopen() error {
 	return err
 }
 
+func (d *directory) erase(i identity) error {
+	if err := d.boltStore.erase(i); err != nil {
+		return err
+	}
+	return d.exclusively(func() error {
+		d.identity = i
+		return nil
+	})
+}
+
 func (d *directory) closeFile() error {
 	file := d.file
 	if file == nil {

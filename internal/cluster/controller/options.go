@@ -40,6 +40,12 @@ type Options struct {
 	// Bootstrap makes Init and Replace automatic. The Peers form a cluster once all of them respond and none has
 	// state, and the Raft leader takes back a voter that has lost its state.
 	Bootstrap bool
+	// PromotedByHand, if not nil, reports whether an operator has made this host's replica the master since the last
+	// election. With Bootstrap, the voter then gives up a cluster that all others have lost. Run calls it.
+	PromotedByHand func() bool
+	// ManualMaster says that this host is configured as the master, as it is for a restore. With Bootstrap, the state
+	// of another voter is then erased instead of failing Open, because the backup may be another host's.
+	ManualMaster bool
 	// AdminAddress is the advertised address of the admin port. The other controllers learn it.
 	AdminAddress string
 	// Secrets protect the peer port. Without one, it serves loopback only.

@@ -36,6 +36,8 @@ type storage interface {
 	probe() error
 	// reopen makes the storage usable again after a failure. Raft must not be running.
 	reopen() error
+	// erase replaces all content by an identity. Raft must not be running.
+	erase(identity) error
 }
 
 // An identity says whose state a storage holds.
@@ -82,6 +84,13 @@ func openState(o *Options) (s storage, i identity, err error) {
 	if err != nil {
 		return nil, i, err
 	}
+	if i.ID != o.ID && o.Bootstrap && o.ManualMaster {
+		o.Logger.Warn("the controller's state is from another host's backup; starting without it", "voter", i.ID)
+		i = newIdentity(o.ID)
+		if err := s.erase(i); err != nil {
+			return nil, i, errors.Join(err, s.Close())
+		}
+	}
 	if i.ID != o.ID {
 		err = fmt.Errorf("controller.id is %q, but the state in %s belongs to %q; restore the id or, on a cloned host, remove that directory to start without state", o.ID, o.Dir, i.ID)
 		return nil, i, errors.Join(err, s.Close())
@@ -102,11 +111,11 @@ func (m *MemoryState) open(id string) (storage, identity, error) {
 	}
 	if m.store != nil {
 		i, err := loadIdentity(m.store)
-		return memoryStorage{m.store, m}, i, err
+		return &memoryStorage{m.store, m}, i, err
 	}
 	m.store = raft.NewInmemStore()
 	i := newIdentity(id)
-	return memoryStorage{m.store, m}, i, i.save(m.store)
+	return &memoryStorage{m.store, m}, i, i.save(m.store)
 }
 
 type memoryStorage struct {
@@ -114,10 +123,16 @@ type memoryStorage struct {
 	state *MemoryState
 }
 
-func (memoryStorage) probe() error  { return nil }
-func (memoryStorage) reopen() error { return nil }
+func (*memoryStorage) probe() error  { return nil }
+func (*memoryStorage) reopen() error { return nil }
 
-func (s memoryStorage) Close() error {
+func (s *memoryStorage) erase(i identity) error {
+	s.InmemStore = raft.NewInmemStore()
+	s.state.store = s.InmemStore
+	return i.save(s)
+}
+
+func (s *memoryStorage) Close() error {
 	s.state.inUse.Store(false)
 	return nil
 }

@@ -59,6 +59,13 @@ func (e *elections) dial(ctx context.Context, address string) (net.Conn, error) 
 	return e.r.security.DialController(ctx, e.r.o.Network, address)
 }
 
+// PromotedByHand reports whether a replica with the role Auto was last a master without controllers, and has heard
+// of no election since.
+func (r *Replica) PromotedByHand() bool {
+	saved := r.meta.get()
+	return r.elections != nil && saved.ManualTerm > 0 && saved.ManualTerm == saved.LatestTerm
+}
+
 // reportChange tells the controllers, if there are any, that the replica's report has changed.
 func (r *Replica) reportChange() {
 	if r.elections != nil {

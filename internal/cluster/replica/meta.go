@@ -37,6 +37,8 @@ type meta struct {
 	Term       int64        `json:"term"`
 	LatestTerm int64        `json:"latest_term"`
 	Epochs     []wire.Epoch `json:"epochs"`
+	// ManualTerm is the last term in which this replica was a master without controllers before it got the role Auto.
+	ManualTerm int64 `json:"manual_term,omitempty"`
 	// Peers are the other replicas.
 	Peers []wire.Peer `json:"peers,omitempty"`
 

@@ -109,6 +109,9 @@ func (r *Replica) open() (err error) {
 	m := r.meta.get()
 	switch {
 	case r.o.Role == Auto: // each start needs an election, in case the disk has lost something
+		if m.Role == Master && m.Configured != Auto {
+			m.ManualTerm = m.Term
+		}
 		m.Store, m.Role, m.Configured = cmp.Or(m.Store, rand.Text()), Slave, Auto
 	case m.Configured == Auto: // becoming the master then opens a term, which outdates the controllers' record
 		m.Role, m.Configured = Slave, Slave

@@ -18,6 +18,8 @@ const (
 	markerFile     = "abort"
 	markerText     = "sluice"
 	syncMarkerText = markerText + " sync"
+	// pausedText takes the place of the process id, so that the next start of any release overwrites it.
+	pausedText = "stopped    " + markerText
 )
 
 // The content of the lock file is the only reliable sign of the last owner, because RocketMQ's
@@ -98,6 +100,25 @@ func (d *Dir) MarkStopped() error {
 		return err
 	}
 	return d.FS.SyncDir(d.Root)
+}
+
+// MarkPaused notes an orderly stop after which the next start must still recover, so the marker stays. The note is
+// only for tools. A power cut leaves the marker with it or without, and a start treats both alike.
+func (d *Dir) MarkPaused() error {
+	f, err := d.FS.Open(d.Path(markerFile))
+	if err != nil {
+		return err
+	}
+	if _, err = f.WriteAt([]byte(pausedText), 0); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+// IsPaused reports whether the marker of a store has the note of MarkPaused.
+func IsPaused(fsys segment.FS, root string) bool {
+	marker, _ := fsys.ReadFile(filepath.Join(root, markerFile)) // an unreadable marker has no note
+	return bytes.HasPrefix(marker, []byte(pausedText))
 }
 
 // Claim records Sluice as the store's owner. The checkpoint must already cover what RocketMQ's broker wrote.
