@@ -34,7 +34,7 @@ func TestCredentialsWorkAtALoneNameServerAndTwoBrokerGroups(t *testing.T) {
 		nodetest.StartWith(t, nodetest.ProcessOptions{Loader: configs.Loader{File: core, Set: set}})
 	}
 	addGroup := func(name string, set ...string) {
-		start(append(set, "roles=broker", "gateway.listen=", "data="+t.TempDir(), "broker.name="+name, "broker.namesrv="+namesrv,
+		start(append(set, "roles=broker", "gateway.listen=", "data="+t.TempDir(), "data_id=", "broker.name="+name, "broker.namesrv="+namesrv,
 			"broker.listen="+harness.FreeAddr(t), "broker.store.segment=16MiB", "broker.store.index=false")...)
 		await(core, "cluster list", name)
 	}

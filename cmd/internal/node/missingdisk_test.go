@@ -104,7 +104,7 @@ func TestDamagedIdentityIsNoMissingDisk(t *testing.T) {
 		post(t, s.network, edge, "2")
 		awaitReason(t, edge, "has no certificate")
 		edge.Stop()
-		edge = s.runEdge(dir, s.token("a"))
+		edge = nodetest.StartWith(t, s.withUpstream(dir, "token: "+s.token("a").Text()))
 		awaitBodies(t, s.admin, "demo", "1", "2")
 		awaitHealthy(t, edge)
 	})

@@ -197,14 +197,14 @@ func (n *Node) open(inputs *sockets.Set) error {
 }
 
 func (n *Node) openRoles(c *configs.Config, inputs *sockets.Set) error {
-	if err := n.admitData(c); err != nil {
-		return err
-	}
 	if err := n.identity.CheckDiskPresent(c); err != nil {
 		return err
 	}
 	if err := n.openAdmin(c); err != nil {
 		return fmt.Errorf("admin.listen: %w", err)
+	}
+	if err := n.admitData(c); err != nil {
+		return err
 	}
 	if err := n.openPprof(); err != nil {
 		return err

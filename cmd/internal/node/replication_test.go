@@ -122,7 +122,8 @@ func TestStoreJoinsAndLeavesReplication(t *testing.T) {
 	m := p.master
 	m.set("roles=namesrv,sidecar")
 	alone := m.options
-	alone.Loader.File = ""
+	alone.Loader.File = filepath.Join(t.TempDir(), "alone.yaml")
+	fixture.WriteFile(t, alone.Loader.File, "{}")
 	m.Node = nodetest.StartWith(t, alone)
 	c := connect(t, client.Options{Network: network})
 	must(t, createUser(t, c, namesrvAddr, "alice"))
