@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
@@ -36,10 +37,11 @@ type admission struct {
 	live   *live.Settings
 	// halves takes messages that wait for the end of their transaction, delays those
 	// that ask for later delivery.
-	halves aside
-	delays delayPolicy
-	light  *lightQueues // nil: messages are in one queue
-	access *access.Control
+	halves  aside
+	delays  delayPolicy
+	light   *lightQueues // nil: messages are in one queue
+	access  *access.Control
+	clients *clients.Table
 
 	requestQueue func(topic string, properties []byte) (id int32, ok bool, err error) // may be nil
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// ClientConn returns the latest connection of the client with that id, or false if it has none, or may not
+// ClientConn returns the latest connection of the client with a return address, or false if it has none, or may not
 // get replies any more.
-func (b *Broker) ClientConn(clientID string) (clients.Conn, bool) {
-	c, ok := b.clients.Reach(clientID)
+func (b *Broker) ClientConn(address string) (clients.Conn, bool) {
+	c, ok := b.clients.Reach(address)
 	_, relayed := c.(relayedProducer)
 	if conn, remote := c.(*remoting.Conn); relayed || remote && !b.access.MayGetReply(conn) {
 		return nil, false

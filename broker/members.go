@@ -6,6 +6,7 @@ import (
 	"errors"
 	"hash/maphash"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/broker/groups"
@@ -81,7 +82,8 @@ func (m *membership) heartbeat(_ context.Context, c *remoting.Conn, req *protoco
 		known = append(known, consumer)
 	}
 	beat.ConsumerDataSet = known
-	subChange, err := m.clients.HeartbeatOf(client, clients.Client{Language: req.Language, Version: req.Version}, &beat, sum)
+	from := clients.Client{Language: req.Language, Version: req.Version, User: access.UserOf(c, req)}
+	subChange, err := m.clients.HeartbeatOf(client, from, &beat, sum)
 	if err == nil {
 		m.subscribe(known)
 		m.tellPops(known)

@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 
+	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/groups"
 	"github.com/sluicemq/sluice/broker/locks"
 	"github.com/sluicemq/sluice/broker/topics"
@@ -39,8 +41,8 @@ func (b *Broker) openLocks(o *Options, sp *spool.Spool) (_ lockTable, err error)
 
 // lock answers 41 with the queues that the client has now. It gets none that does not
 // exist.
-func (l *queueLocks) lock(ctx context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	body, err := l.decode(req)
+func (l *queueLocks) lock(ctx context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	body, err := l.decode(conn, req)
 	if err != nil {
 		return nil, err
 	}
@@ -66,8 +68,8 @@ func (l *queueLocks) lock(ctx context.Context, _ *remoting.Conn, req *protocol.C
 }
 
 // unlock answers 42. What the client does not have stays as it is.
-func (l *queueLocks) unlock(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
-	body, err := l.decode(req)
+func (l *queueLocks) unlock(_ context.Context, conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+	body, err := l.decode(conn, req)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +84,8 @@ func (l *queueLocks) unlock(_ context.Context, _ *remoting.Conn, req *protocol.C
 // maxClientID is far beyond the ids of real clients (address, process and instance).
 const maxClientID = 1024
 
-func (l *queueLocks) decode(req *protocol.Command) (*protocol.LockBatchRequest, error) {
+// decode returns the body of a request, with the client's address in place of its id.
+func (l *queueLocks) decode(conn *remoting.Conn, req *protocol.Command) (*protocol.LockBatchRequest, error) {
 	var body protocol.LockBatchRequest
 	if err := protocol.UnmarshalRequest(req.Body, &body); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "queues to lock: %v", err)
@@ -93,5 +96,6 @@ func (l *queueLocks) decode(req *protocol.Command) (*protocol.LockBatchRequest, 
 	if _, err := l.groups.Ensure(body.ConsumerGroup); err != nil {
 		return nil, err
 	}
+	body.ClientID = clients.Address(access.UserOf(conn, req), body.ClientID)
 	return &body, nil
 }

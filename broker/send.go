@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"net/netip"
@@ -10,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/internal/commands"
 	"github.com/sluicemq/sluice/broker/internal/routing"
@@ -268,11 +266,8 @@ func (s *sendStream) stageSingle(req *protocol.Command, o *owed) (wait bool, err
 	if t.prioritized {
 		o.queueID = m.QueueID
 	}
-	if t.asker != nil && m.ReconsumeTimes == 0 && !bytes.HasPrefix(t.asker, []byte(edgeClientPrefix)) {
-		if access.NoteRequest(s.conn, o.topic); string(t.asker) != s.asker {
-			s.asker = string(t.asker)
-			s.asked(s.conn, s.asker)
-		}
+	if t.asker != nil && m.ReconsumeTimes == 0 {
+		s.noteRequester(req, o.topic, string(t.asker))
 	}
 	if t.half {
 		key, _ := message.Property(m.Properties, message.PropertyUniqueKey)
@@ -322,6 +317,7 @@ func batchError(err error) error {
 func (s *sendStream) screenAndStage(req *protocol.Command, kind messageKind) error {
 	m, burst := &s.staged.message, &s.staged.burst
 	if s.screen != nil {
+		s.addUserToReturnAddress(s.conn, req, m) // a sidecar reserves a place under that address
 		screened, err := s.screen(burst.screened[:0], burst.header.ProducerGroup, m.Topic, m.Properties)
 		if err != nil {
 			return err

@@ -59,6 +59,9 @@ func (s *staging) stage(o *stageOptions) error {
 	if err != nil {
 		return err
 	}
+	if t.asker != nil && o.conn != nil && s.addUserToReturnAddress(o.conn, o.req, m) {
+		t.scan(m.SysFlag, m.Properties)
+	}
 	if t.priority != nil {
 		s.applyPriority(m, t, o.kind)
 	}

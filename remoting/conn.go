@@ -70,6 +70,7 @@ type Conn struct {
 	touched  []int           // streams that saw a request since the last flush
 	lastRead time.Duration
 	watched  bool   // the read deadline will notice silence in time to give up large buffers
+	denied   bool   // a guard has denied a request of the burst
 	last     *route // the route of the request before, most often that of the next
 }
 

@@ -71,6 +71,7 @@ func (c *Conn) admitted(g Guard, req *protocol.Command) (ok bool) {
 	if err := g.Admit(req); err != nil {
 		c.Observe(req, err)
 		c.refuseWith(req, err)
+		c.denied = c.denied || err.Code == protocol.NoPermission
 		return false
 	}
 	// A gateway signs the declaration of any client. Only that of an enrolled edge has a body.

@@ -60,3 +60,6 @@ func (c *pipeConn) LocalAddr() net.Addr  { return c.local }
 
 // Relayed exempts the connection from ServerOptions.TLSOnly, which the front end applies.
 func (*pipeConn) Relayed() {}
+
+// InProcess says that the front end has slowed down failed logins.
+func (*pipeConn) InProcess() {}

@@ -126,10 +126,12 @@ func (c *Conn) handleReceived() error {
 		frame, err := c.in.next()
 		if err == nil && frame != nil {
 			err = c.handleFrame(frame)
-			if err == nil && len(c.w.Buf) < burstMax && c.w.borrowed == nil {
+			// After a failed login the guard may wait, and the client should learn the cause before that.
+			if err == nil && len(c.w.Buf) < burstMax && c.w.borrowed == nil && !c.denied {
 				continue
 			}
 		}
+		c.denied = false
 		// Answers go out before an error ends the connection: the requests before
 		// the bad one were good.
 		if flushErr := c.flushBurst(); err == nil {

@@ -68,6 +68,9 @@ func (c *localConn) LocalAddr() net.Addr  { return c.local }
 // Relayed exempts the connection from remoting.ServerOptions.TLSOnly.
 func (*localConn) Relayed() {}
 
+// InProcess says that the HTTP input has slowed down failed logins.
+func (*localConn) InProcess() {}
+
 // newSessions returns the sessions in which the HTTP input asks the engine, as that of a core asks its brokers.
 func (s *Sidecar) newSessions(o *Options) *session.Pool {
 	options := session.Options{Dial: s.listeners.local.dial, Logger: o.Logger}

@@ -267,21 +267,22 @@ func (c *Control) asSuper(conn *remoting.Conn, req *protocol.Command) bool {
 	if now.servesUnsigned(conn) {
 		return true
 	}
+	// The guard has not checked the signature of a request from this host that only reads.
 	name, _ := req.Fields.Get(signature.AccessKey)
-	u := now.users.GetBytes(name)
-	return u != nil && u.super
+	u, signer := now.users.GetBytes(name), signerOf(conn)
+	return u != nil && u.super && (now.Authentication || signer != nil && signer.name == u.name)
 }
 
-// servesUnsigned reports whether operators' requests on a connection are served without a check of their signatures.
+// servesUnsigned reports whether all operators' requests on a connection are served without a check of their signatures.
 func (s *Settings) servesUnsigned(conn *remoting.Conn) bool {
-	return !s.Authentication && (s.UnsignedRemoteOperators || IsNear(conn.RemoteAddr().Addr(), conn.LocalAddr().Addr()))
+	return !s.Authentication && (s.UnsignedRemoteOperators || fromOwnAccount(conn))
 }
 
 // maySeeKeys is asSuper for who wants to know secret keys. Where other hosts are served
 // unsigned, nobody has looked whether theirs fits, and keys may open other servers, too.
 func (c *Control) maySeeKeys(conn *remoting.Conn, req *protocol.Command) bool {
 	if now := c.now.Load(); !now.Authentication && now.UnsignedRemoteOperators {
-		return IsNear(conn.RemoteAddr().Addr(), conn.LocalAddr().Addr())
+		return fromOwnAccount(conn)
 	}
 	return c.asSuper(conn, req)
 }

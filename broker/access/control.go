@@ -2,8 +2,10 @@
 // signatures of requests, and answers the operators that manage both (codes 3001 to 3010).
 //
 //	request ─▶ guard ─┬─ whose code is it? ── a client's, and nobody has to sign ──────▶ served
-//	                  ├─ an operator's from this host, or signed by one who may ───────▶ served
+//	                  ├─ an operator's from this host¹, or signed by one who may ──────▶ served
 //	                  └─ signed? by a user that is enabled? who may do all it needs? ──▶ served
+//
+// ¹ If it changes something, it must come from root or the process's own account.
 //
 // What a request needs is in protocol/rights. The table is config/access.json; it has the
 // secret keys in clear, since signatures are keyed with them, and only its owner can read it.
@@ -32,6 +34,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -78,6 +81,8 @@ type Control struct {
 	replica replicaFiles
 	pace    *rate.Limiter // of lines about refusals
 	held    atomic.Int64  // refusals that no line told of
+
+	failures throttle.Table // of logins
 
 	edges     atomic.Pointer[edgeTable] // replaced under configuring
 	merging   sync.Mutex                // held while a read-only table of edges is replaced

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -35,8 +36,12 @@ func Distant(client netip.AddrPort, local netip.Addr) netip.AddrPort {
 // so the outcome must be safe without the gateway's help: the connection never counts as local afterwards, and
 // access rules never see an address for which no super user has signed.
 func (g *guard) declareClient(req *protocol.Command) *protocol.Error {
-	verified := g.authenticate(req) == nil && g.user.super
+	failure := g.authenticate(req)
+	verified := failure == nil && g.user.super
 	g.signer.Store(nil)
+	if failure != nil && failure.Code == protocol.SystemBusy { // the client must not go on as an unverified one
+		g.conn.Close()
+	}
 	text, _ := req.Fields.Get(protocol.FieldClientAddress)
 	client, malformed := netip.ParseAddrPort(string(text))
 	var err *protocol.Error
@@ -50,7 +55,11 @@ func (g *guard) declareClient(req *protocol.Command) *protocol.Error {
 	if malformed == nil { // else the request is not a gateway's
 		client = Distant(client, g.conn.LocalAddr().Addr())
 		g.conn.SetRemoteAddr(client)
-		g.from, g.near, g.unverified, g.body = client.Addr(), false, !verified, 0
+		g.from, g.unverified, g.body = client.Addr(), !verified, 0
+		g.near.Store(false)
+	}
+	if verified || g.logins == nil { // else a guesser could name a new address for each try
+		g.logins = throttle.NewClient(g.conn.Context(), g.from)
 	}
 	if err == nil && len(req.Body) > 0 {
 		err = g.declareEdge(req.Body, verified)

@@ -5,9 +5,11 @@ import (
 	"cmp"
 	"hash/maphash"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -25,9 +27,11 @@ type guard struct {
 	edge      atomic.Pointer[enroll.Identity] // that a gateway has declared
 	requested atomic.Pointer[string]          // the topic of the last message that wants a reply
 	keptAlive atomic.Bool                     // the edge sends keep-alives, so the connection lasts
+	near      atomic.Bool                     // the other end is on this host
+	account   func() error                    // checkAccount, which is called at most once
 	from      netip.Addr
-	near      bool   // the other end is on this host
 	denied    func() // may be nil
+	logins    *throttle.Client
 
 	unverified bool // a gateway has declared its client without a super user's signature
 
@@ -49,7 +53,10 @@ type signer struct {
 // Guard makes the guard of a new connection, for remoting.ServerOptions.
 func (c *Control) Guard(conn *remoting.Conn) remoting.Guard {
 	from := conn.RemoteAddr().Addr()
-	return &guard{control: c, conn: conn, from: from, near: IsNear(from, conn.LocalAddr().Addr())}
+	g := &guard{control: c, conn: conn, from: from, logins: LoginsOf(conn)}
+	g.near.Store(IsNear(from, conn.LocalAddr().Addr()))
+	g.account = sync.OnceValue(func() error { return checkAccount(conn.Socket()) })
+	return g
 }
 
 // CountingGuard is Guard with a function that is called for each request that lacks credentials or permission.
@@ -92,7 +99,7 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 	if g.unverified && now.Authorization {
 		return errUnverifiedGateway
 	}
-	if !now.Authentication && (g.needs.Asker != rights.Operators || g.near || now.UnsignedRemoteOperators) {
+	if !now.Authentication && g.needsNoSignature() {
 		g.claimID(req)
 		return nil
 	}
@@ -108,6 +115,17 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 	}
 	g.claimID(req)
 	return nil
+}
+
+// needsNoSignature decides on the present request while authentication is off.
+func (g *guard) needsNoSignature() bool {
+	switch {
+	case g.needs.Asker != rights.Operators || g.of.UnsignedRemoteOperators:
+		return true
+	case g.needs.Changes():
+		return g.near.Load() && g.account() == nil
+	}
+	return g.near.Load()
 }
 
 // unknown is what a code that nobody described needs.
@@ -132,6 +150,8 @@ func (g *guard) authenticate(req *protocol.Command) *protocol.Error {
 	case len(name) > 0:
 	case g.of.Authentication:
 		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "requests must be signed here: give the client an access key and its secret key")
+	case g.near.Load() && g.needs.Changes():
+		return errcode.Errorf(protocol.NoPermission, errcode.UserRequired, "%s: %s", g.code, accountAdvice(g.account()))
 	default:
 		return errcode.Errorf(protocol.NoPermission, errcode.UserRequired, "%s from %s: operators' requests from other hosts must be signed. "+
 			"Use the tool on the server's host, give it the keys of a super user, or set access.unsigned_remote_operators there", g.code, g.from)
@@ -144,8 +164,15 @@ func (g *guard) authenticate(req *protocol.Command) *protocol.Error {
 		g.name, g.user, g.body = append(g.name[:0], name...), u, 0
 		g.verifier = newVerifier(u, g.of.nobody)
 	}
-	password, matches := g.verifier.match(req, func() bool { return amongServers(g.code) && g.user.forServers.validAt(g.control.o.Now()) })
+	var password string
+	var matches bool
+	busy := g.control.failures.Check(g.logins, g.user.name, func() bool {
+		password, matches = g.verifier.match(req, func() bool { return amongServers(g.code) && g.user.forServers.validAt(g.control.o.Now()) })
+		return matches
+	})
 	switch {
+	case busy != nil:
+		return busy
 	case !matches || g.user == g.of.nobody:
 		return errcode.Errorf(protocol.NoPermission, errcode.LoginRejected, "the signature does not fit: there is no user %.64q with this password", name)
 	case g.user.disabled:

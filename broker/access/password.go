@@ -4,13 +4,44 @@ import (
 	"cmp"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
+	"github.com/sluicemq/sluice/remoting"
 )
 
 // Authenticates reports whether every client must prove that it is a user.
 func (c *Control) Authenticates() bool { return c.now.Load().Authentication }
+
+// Failures returns the table with which all listeners slow down failed logins of users. A nil *Control has none.
+func (c *Control) Failures() *throttle.Table {
+	if c == nil {
+		return nil
+	}
+	return &c.failures
+}
+
+// LoginsOf returns a throttle.Client for a guard of a new connection. It is nil if a front end in this process has
+// checked the connection's credentials or declares its client, which must not wait for other clients of loopback.
+func LoginsOf(conn *remoting.Conn) *throttle.Client {
+	if _, own := conn.Socket().(interface{ InProcess() }); own {
+		return nil
+	}
+	return throttle.NewClient(conn.Context(), conn.RemoteAddr().Addr())
+}
+
+// SignInThrottled is SignIn for credentials that have just come over a connection. It may wait; see package throttle.
+func (c *Control) SignInThrottled(logins *throttle.Client, l Login, from netip.Addr) (err *protocol.Error) {
+	if l.Name == "" {
+		logins = nil
+	}
+	busy := c.failures.Check(logins, l.Name, func() bool {
+		err = c.SignIn(l, from)
+		return err == nil
+	})
+	return cmp.Or(busy, err)
+}
 
 // SignIn decides on a client that comes with a name and a password instead of signed requests.
 // As long as nobody has to sign, everybody gets in.

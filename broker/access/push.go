@@ -1,7 +1,9 @@
 package access
 
 import (
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
+	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
 )
 
@@ -17,6 +19,16 @@ func (c *Control) MayConsume(conn *remoting.Conn, group string, topic, propertie
 		return g.demand(rights.Group, []byte(group), rights.Sub, nil) == nil && g.demand(rights.Topic, topic, rights.Sub, []byte(group)) == nil &&
 			(!holdsCopies(topic) || g.demandOrigin(topic, properties, group) == nil)
 	})
+}
+
+// UserOf returns the user who has signed an admitted request, or "" if it has none or comes from an enrolled edge.
+// Where no login is required, nothing has checked the name.
+func UserOf(conn *remoting.Conn, req *protocol.Command) string {
+	name, _ := req.Fields.Get(signature.AccessKey)
+	if len(name) > maxName || EdgeOf(conn) != nil {
+		return ""
+	}
+	return string(name)
 }
 
 // NoteRequest records that a client has sent a message to a topic, and waits for a reply.

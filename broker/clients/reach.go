@@ -54,16 +54,40 @@ func (t *Table) Member(group, clientID string) (Member, bool) {
 	return Member{ClientID: last.clientID, Client: last.client, Conn: last.conn}, true
 }
 
-// Reach returns the connection of the client that an id names, whatever it is to the
+// Reach returns the connection of the client that has an Address, whatever it is to the
 // broker: the latest, where there are several.
-func (t *Table) Reach(clientID string) (Conn, bool) {
+func (t *Table) Reach(address string) (Conn, bool) {
+	user, clientID := SplitAddress(address)
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if same := t.named[clientID]; len(same) > 0 {
-		return same[len(same)-1].conn, true
+	if c := t.latestLocked(user, clientID); c != nil {
+		return c.conn, true
 	}
-	c, ok := t.askers[clientID]
-	return c, ok
+	if c, ok := t.askers[address]; ok {
+		return c, true
+	}
+	// Apache's broker leaves the bare id in a request. That names a client only if one user has it.
+	same := t.named[clientID]
+	if address != clientID || len(same) == 0 || slices.ContainsFunc(same, func(c *connection) bool { return c.user != same[0].user }) {
+		return nil, false
+	}
+	return same[len(same)-1].conn, true
+}
+
+// Has reports whether a client of a user has sent a heartbeat with an id, and is still connected.
+func (t *Table) Has(user, clientID string) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.latestLocked(user, clientID) != nil
+}
+
+func (t *Table) latestLocked(user, clientID string) *connection {
+	for _, c := range slices.Backward(t.named[clientID]) {
+		if c.user == user {
+			return c
+		}
+	}
+	return nil
 }
 
 // maxAskerID bounds what is kept of a connection; real ids are an address, a process and
@@ -72,14 +96,14 @@ const maxAskerID = 1024
 
 // Asked notes that a client waits for a reply to a message that came over a connection.
 // The Go client asks before its first heartbeat, and would not be found.
-func (t *Table) Asked(c Conn, clientID string) {
+func (t *Table) Asked(c Conn, address string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c.Context().Err() != nil || len(clientID) > maxAskerID {
+	if c.Context().Err() != nil || len(address) > maxAskerID {
 		return
 	}
 	t.forgetAskerLocked(c)
-	t.askers[clientID], t.asked[c.ID()] = c, clientID
+	t.askers[address], t.asked[c.ID()] = c, address
 }
 
 func (t *Table) forgetAskerLocked(c Conn) {

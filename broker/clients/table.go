@@ -42,6 +42,7 @@ type Conn interface {
 type Client struct {
 	Language protocol.Language
 	Version  int32
+	User     string // "" if the request is not signed
 }
 
 // Options configure a Table. Zero values take the defaults.
@@ -81,8 +82,8 @@ type Table struct {
 	mu        sync.RWMutex
 	conns     map[uint64]*connection
 	named     map[string][]*connection // by client id, the latest last
-	askers    map[string]Conn          // by client id; see Asked
-	asked     map[uint64]string        // the client id of each connection in askers
+	askers    map[string]Conn          // by Address; see Asked
+	asked     map[uint64]string        // the address of each connection in askers
 	consumers map[string]*consumerGroup
 	producers map[string]map[uint64]*member
 	latest    map[string]uint64 // the connection that Producer returned last, by group
@@ -95,6 +96,7 @@ type Table struct {
 type connection struct {
 	conn      Conn
 	clientID  string
+	user      string
 	consumers map[string]struct{}
 	producers map[string]struct{}
 	last      heard
@@ -208,6 +210,7 @@ func (t *Table) registerLocked(b *beat) {
 		entry = &connection{conn: b.conn, consumers: map[string]struct{}{}, producers: map[string]struct{}{}}
 		t.conns[b.conn.ID()] = entry
 	}
+	entry.user = b.client.User
 	t.nameLocked(entry, b.data.ClientID)
 	for _, name := range b.producers {
 		if t.admitLocked(entry, entry.producers, name, b) {

@@ -2,7 +2,11 @@
 // It is the one table for every server; package broker/access decides by it.
 package rights
 
-import "github.com/sluicemq/sluice/protocol"
+import (
+	"slices"
+
+	"github.com/sluicemq/sluice/protocol"
+)
 
 // An Asker is who sends a kind of request.
 type Asker uint8
@@ -49,6 +53,12 @@ type Rights struct {
 	Needs []Need
 	// Named (may be nil) finds the needs that only the body shows.
 	Named func(body []byte) ([]NamedNeed, error)
+}
+
+// Changes reports whether an operator's request creates, changes or deletes something. All that name it in their body do.
+func (r *Rights) Changes() bool {
+	changes := func(n Need) bool { return n.Actions&(Create|Update|Delete) != 0 }
+	return r.Asker == Operators && (r.Named != nil || slices.ContainsFunc(r.Needs, changes))
 }
 
 // A Need is one thing that a request touches: the cluster, or what an ext field names.

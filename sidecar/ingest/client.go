@@ -7,6 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 	"github.com/sluicemq/sluice/sockets"
@@ -17,6 +18,8 @@ type Client struct {
 	Addr           netip.AddrPort
 	User, Password string
 	Peer           *sockets.Peer // nil unless it came over a unix socket
+	// Tries, if not nil, makes a check of the credentials wait while logins from the address keep failing.
+	Tries *throttle.Client
 	// Trusted is for sources that have no credentials: none are asked for, and no rights. The
 	// door's rates and peers hold all the same.
 	Trusted bool
@@ -36,6 +39,25 @@ func (d *Door) Authenticate(c Client) error {
 	if c.Trusted {
 		return nil
 	}
+	if c.User == "" || !d.checksUsers(r) {
+		c.Tries = nil
+	}
+	var err *protocol.Error
+	busy := d.o.Access.Failures().Check(c.Tries, c.User, func() bool {
+		err = d.checkPassword(r, &c)
+		return err == nil
+	})
+	switch {
+	case busy != nil:
+		return d.deny(busy)
+	case err != nil:
+		return &refusal{coded: d.deny(err), credentials: true}
+	}
+	return nil
+}
+
+// checkPassword returns why the client's name and password are not those of a user of the door, or nil.
+func (d *Door) checkPassword(r *rules, c *Client) *protocol.Error {
 	hash := r.hashes[c.User]
 	err := d.admitUser(r, c.User, func(password string) bool {
 		if hash != nil {
@@ -46,15 +68,11 @@ func (d *Door) Authenticate(c Client) error {
 	})
 	switch {
 	case err != nil || d.o.Access == nil:
+		return err
 	case hash != nil: // it takes the place of the password in the table of users
-		err = d.deny(d.o.Access.Admit(c.User, c.Addr.Addr()))
-	default:
-		err = d.deny(d.o.Access.SignIn(access.Login{Name: c.User, Password: c.Password}, c.Addr.Addr()))
+		return d.o.Access.Admit(c.User, c.Addr.Addr())
 	}
-	if err != nil {
-		return &refusal{coded: err, credentials: true}
-	}
-	return nil
+	return d.o.Access.SignIn(access.Login{Name: c.User, Password: c.Password}, c.Addr.Addr())
 }
 
 // MaySend authenticates a client and says why it may not send to a topic, or nil.
@@ -127,8 +145,7 @@ func (d *Door) admitUser(r *rules, name string, knows func(password string) bool
 	if knows(u.Password) && u.Password != "" { // in this order, so that a stranger takes as long
 		return nil
 	}
-	return d.deny(protocol.Errorf(protocol.NoPermission,
-		"the %s input needs a login, and has no user %.64q with this password", d.name, name))
+	return protocol.Errorf(protocol.NoPermission, "the %s input needs a login, and has no user %.64q with this password", d.name, name)
 }
 
 // WantsCredentials reports whether a client must have a name and a password.

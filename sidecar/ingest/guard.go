@@ -3,6 +3,7 @@ package ingest
 import (
 	"cmp"
 
+	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -21,7 +22,9 @@ type guard struct {
 // Guard makes the guard of a connection, for broker.Options. The table of users has had its say
 // before it.
 func (d *Door) Guard(conn *remoting.Conn) remoting.Guard {
-	return &guard{door: d, client: ClientOf(conn.Socket())}
+	g := &guard{door: d, client: ClientOf(conn.Socket())}
+	g.client.Tries = access.LoginsOf(conn)
+	return g
 }
 
 // Admit implements remoting.Guard.
@@ -34,15 +37,28 @@ func (g *guard) Admit(req *protocol.Command) *protocol.Error {
 		if name, _ := req.Fields.Get(signature.AccessKey); string(name) != g.client.User {
 			g.client.User = string(name)
 		}
-		if err := d.admitUser(r, g.client.User, func(password string) bool { return r.hashes[g.client.User] == nil && g.signedWith(password, req) }); err != nil {
+		if err := g.checkSignature(r, req); err != nil {
 			g.client.User = "" // anybody can send one, of any length
-			return err
+			return d.deny(err)
 		}
 	}
 	if messages, bytes := load(req); messages > 0 {
 		return protocol.AsError(d.pass(r, &g.client, messages, bytes))
 	}
 	return nil
+}
+
+// checkSignature returns why req is not signed by one of the door's own users, or nil.
+func (g *guard) checkSignature(r *rules, req *protocol.Command) (err *protocol.Error) {
+	name, tries := g.client.User, g.client.Tries
+	if name == "" || len(r.Users) == 0 {
+		tries = nil
+	}
+	busy := g.door.o.Access.Failures().Check(tries, name, func() bool {
+		err = g.door.admitUser(r, name, func(password string) bool { return r.hashes[name] == nil && g.signedWith(password, req) })
+		return err == nil
+	})
+	return cmp.Or(busy, err)
 }
 
 // Observe records the outcome of a request; see remoting.Conn.Observe. Route lookups count as sends do, because

@@ -133,7 +133,7 @@ func (c *connection) publish(arrivals []arrival) (queued bool) {
 		if a.hasReceipt {
 			queued = c.publishOnce(a) || queued
 		} else {
-			queued = d.fanOut(&a.publication, c.session.id) || queued
+			queued = d.fanOut(&a.publication, c.session.sessionKey) || queued
 		}
 	}
 	if mustSave {
@@ -148,7 +148,7 @@ func (c *connection) publishOnce(a *arrival) (queued bool) {
 		c.door.saveRetained() // before the receipt can say that nothing is left to do
 	}
 	c.door.store.Atomically(func() {
-		queued = c.door.fanOut(&a.publication, c.session.id)
+		queued = c.door.fanOut(&a.publication, c.session.sessionKey)
 		c.settleReceipt(a, true)
 	})
 	return queued

@@ -135,8 +135,8 @@ func New(o Options) (*Door, error) {
 	d := &Door{
 		o: o, warnings: warnings{log: o.Logger, kinds: map[warningKind]*warningRate{}}, drops: drops{skipped: o.Skipped},
 		connections: connections{open: map[*connection]struct{}{}}, storers: newPool(), senders: newPool(),
-		sessions: sessionTable{byID: map[string]*session{}}, tree: tree{nodes: map[edge]*node{}}, queued: queueBudget{limit: int64(o.MaxQueued)},
-		unstoredWills: willRetries{byClient: map[string]*willRetry{}}, groups: groups{byFilter: map[string]*group{}},
+		sessions: sessionTable{byID: map[sessionKey]*session{}}, tree: tree{nodes: map[edge]*node{}}, queued: queueBudget{limit: int64(o.MaxQueued)},
+		unstoredWills: willRetries{byClient: map[sessionKey]*willRetry{}}, groups: groups{byFilter: map[string]*group{}},
 		bridges: bridges{added: wake.NewSignal(), all: map[Bridge]bool{}, positions: map[string]ingest.Position{}},
 	}
 	d.poller.throttle, d.groups.door = d.throttlePoller, d

@@ -154,7 +154,7 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 		d.saveRetained()
 	}
 	d.store.Atomically(func() {
-		if d.fanOut(&p, "") {
+		if d.fanOut(&p, sessionKey{}) {
 			d.saveFeed(f, next)
 		}
 	})

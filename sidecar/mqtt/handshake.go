@@ -17,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -132,8 +133,13 @@ func (c *connection) admit(r *connectRequest) error {
 	case r.Properties.AuthMethod != "":
 		return reason{codeBadAuthMethod, "enhanced authentication is not supported"}
 	}
-	if err := o.Ingest.Authenticate(c.client); err != nil {
+	newcomer := c.client // later checks of the connection's rights must not wait
+	newcomer.Tries = throttle.NewClient(c.reading, c.client.Addr.Addr())
+	if err := o.Ingest.Authenticate(newcomer); err != nil {
 		why, _ := reasonFor(err)
+		if why.code == codeBusy {
+			return reason{codeUnavailable, why.text}
+		}
 		return reason{codeBadCredentials, why.text}
 	}
 	if o.Suspended != nil {

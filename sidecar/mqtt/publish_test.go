@@ -222,7 +222,7 @@ func TestFilters(t *testing.T) {
 		bubble(t, func(t *testing.T, s *site) {
 			p := s.connect(4, "p")
 			p.subscribe(filter, 0)
-			s.door.fanOut(&publication{Name: name, Topic: "mqtt"}, "")
+			s.door.fanOut(&publication{Name: name, Topic: "mqtt"}, sessionKey{})
 			if synctest.Wait(); (len(p.came) == 1) != want {
 				t.Errorf("%s: the subscriber got %d", pair, len(p.came))
 			}

@@ -9,14 +9,17 @@ import (
 	"github.com/sluicemq/sluice/internal/storage/mqttstate"
 )
 
-// A session is the state of a client id. It has at most one holder at a time: a connection, or a
-// goroutine that publishes its will or ends it. So everything under one id happens in order.
+// A sessionKey is a client id and its user. Users who have the same id do not affect each other.
+type sessionKey struct{ id, user string }
+
+// A session is the state of a user's client id. It has at most one holder at a time: a connection, or a
+// goroutine that publishes its will or ends it. So everything under one key happens in order.
 type session struct {
-	id, user string
-	saved    *mqttstate.Session // nil unless the session is persistent
-	outbox   outbox
-	groups   []*group    // guarded by groups.mu
-	inGroup  atomic.Bool // groups is not empty
+	sessionKey
+	saved   *mqttstate.Session // nil unless the session is persistent
+	outbox  outbox
+	groups  []*group    // guarded by groups.mu
+	inGroup atomic.Bool // groups is not empty
 
 	// Only for the holder. Without one, sessionTable.mu allows reading.
 	subscriptions map[string]*subscription // by filter
@@ -34,20 +37,20 @@ type session struct {
 }
 
 func (d *Door) newSession(id, user string, saved *mqttstate.Session) *session {
-	return &session{id: id, user: user, saved: saved, outbox: outbox{budget: &d.queued, saved: saved}}
+	return &session{sessionKey: sessionKey{id, user}, saved: saved, outbox: outbox{budget: &d.queued, saved: saved}}
 }
 
-// join ends the connection that has a client id, and returns the session for c, which then holds it.
-// A session is never handed to another user. All changes of the session store are durable on return.
+// join ends the connection with which c's user has a client id, and returns the session for c, which then holds it.
+// All changes of the session store are durable on return.
 func (d *Door) join(c *connection, id string, clean bool) (s *session, present bool, err error) {
-	s = d.sessions.acquire(id)
+	s = d.sessions.acquire(sessionKey{id, c.client.User})
 	changed := s.saved != nil || c.expiry > 0
-	if present = s.saved != nil && !clean && s.user == c.client.User; present {
+	if present = s.saved != nil && !clean; present {
 		s.saved.Connect(c.expiry)
 	} else {
-		s = d.renew(s, c, clean)
+		s = d.renew(s, c)
 	}
-	d.unstoredWills.end(id)
+	d.unstoredWills.end(s.sessionKey)
 	d.sessions.setInterrupt(s, c.yield)
 	if !changed {
 		return s, false, nil
@@ -67,10 +70,7 @@ func (d *Door) join(c *connection, id string, clean bool) (s *session, present b
 }
 
 // renew ends a held session, and returns a new one for c in its place.
-func (d *Door) renew(old *session, c *connection, clean bool) *session {
-	if !clean {
-		d.dropQueue(old, "another user has the client id")
-	}
+func (d *Door) renew(old *session, c *connection) *session {
 	d.end(old)
 	var saved *mqttstate.Session
 	if c.expiry > 0 {

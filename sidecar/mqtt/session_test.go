@@ -71,9 +71,8 @@ func TestSubscriberThatDoesNotReadHoldsUpNobody(t *testing.T) {
 func TestOrphanedSessionsEndWithTheirQueues(t *testing.T) {
 	fixture.Slow(t)
 	for name, end := range map[string]func(*site){
-		"expiry":       func(*site) { time.Sleep(73 * time.Hour) },
-		"clean start":  func(s *site) { s.connect(4, "l").vanish() },
-		"another user": func(s *site) { s.connect(4, "l", lasting, as("eve", "x")).silent() },
+		"expiry":      func(*site) { time.Sleep(73 * time.Hour) },
+		"clean start": func(s *site) { s.connect(4, "l").vanish() },
 		"too many": func(s *site) {
 			time.Sleep(time.Second)
 			for n := range 3 {
@@ -216,5 +215,22 @@ func TestCredentialsAndRights(t *testing.T) {
 		p.publish(0, 0, "t", "public")
 		guest.gets("public")
 		s.Expect(t, "retained", "live", "public")
+	})
+}
+
+func TestUsersWithOneClientIDHaveASessionEach(t *testing.T) {
+	bubble(t, func(t *testing.T, s *site) {
+		ann, eve := as("ann", "x"), as("eve", "x")
+		p, first := s.connect(4, "p"), s.connect(4, "l", lasting, ann)
+		first.subscribe("t", 1)
+		second := s.connect(4, "l", lasting, eve)
+		p.publish(0, 0, "t", "a")
+		first.gets("a")
+		second.silent()
+
+		first.vanish()
+		p.publish(1, 1, "t", "b")
+		s.connect(4, "l", eve).silent() // a clean start ends only her own session
+		s.connect(4, "l", lasting, ann).gets("b")
 	})
 }

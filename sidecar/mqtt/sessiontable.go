@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// A sessionTable maps client ids to sessions, and gives each session one holder at a time.
+// A sessionTable maps users' client ids to sessions, and gives each session one holder at a time.
 // The session of an absent client has a timer and no goroutine.
 type sessionTable struct {
 	reviews sync.WaitGroup // calls by timers, and wills of displaced sessions
 
 	mu       sync.Mutex
-	byID     map[string]*session
+	byID     map[sessionKey]*session
 	absent   list.List // of *session, in the order in which their clients left
 	stopping bool      // no timer runs
 }
 
 // acquire returns the session of a client id, after it has interrupted its holders. If there is
 // none it returns an empty one.
-func (t *sessionTable) acquire(id string) *session {
+func (t *sessionTable) acquire(key sessionKey) *session {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.byID[id]
-	for ; s != nil && s.held; s = t.byID[id] {
+	s := t.byID[key]
+	for ; s != nil && s.held; s = t.byID[key] {
 		if s.released == nil {
 			s.released = make(chan struct{})
 		}
@@ -36,8 +36,8 @@ func (t *sessionTable) acquire(id string) *session {
 		t.mu.Lock()
 	}
 	if s == nil {
-		s = &session{id: id, outbox: outbox{budget: new(queueBudget)}}
-		t.byID[id] = s
+		s = &session{sessionKey: key, outbox: outbox{budget: new(queueBudget)}}
+		t.byID[key] = s
 	}
 	t.holdLocked(s)
 	t.unlistLocked(s)
@@ -128,7 +128,7 @@ func (t *sessionTable) setInterrupt(s *session, f func()) {
 func (t *sessionTable) replace(old, s *session) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s.held, t.byID[s.id] = true, s; old != nil {
+	if s.held, t.byID[s.sessionKey] = true, s; old != nil {
 		old.releaseLocked()
 	}
 	return len(t.byID)
@@ -138,7 +138,7 @@ func (t *sessionTable) replace(old, s *session) int {
 func (t *sessionTable) remove(s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.byID, s.id)
+	delete(t.byID, s.sessionKey)
 	t.unlistLocked(s)
 	s.releaseLocked()
 }

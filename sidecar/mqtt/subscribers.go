@@ -15,9 +15,9 @@ func (m *delivery) apply(sub *subscription) {
 	}
 }
 
-// fanOut queues a copy of a message from the client id origin for every session that has subscribed
+// fanOut queues a copy of a message from the client origin for every session that has subscribed
 // to it and may read its local topic. It waits for none, and reports whether it changed the session store.
-func (d *Door) fanOut(p *publication, origin string) (saved bool) {
+func (d *Door) fanOut(p *publication, origin sessionKey) (saved bool) {
 	found := d.tree.match(p.Name)
 	if len(found) == 0 {
 		return false
@@ -28,7 +28,7 @@ func (d *Door) fanOut(p *publication, origin string) (saved bool) {
 		switch {
 		case sub.shared():
 			groups[sub.group] = true
-		case !sub.noLocal || sub.session.id != origin:
+		case !sub.noLocal || sub.session.sessionKey != origin:
 			m := direct[sub.session]
 			m.publication = kept
 			m.apply(sub)

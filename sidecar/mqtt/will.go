@@ -57,13 +57,13 @@ func (d *Door) publishWill(s *session) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	d.sessions.setInterrupt(s, func() { time.AfterFunc(drainPeriod, cancel) })
-	w := &dueWill{will: s.will, clientID: s.id, saved: s.saved}
+	w := &dueWill{will: s.will, owner: s.sessionKey, saved: s.saved}
 	s.will = nil
 	d.storers.run(func() {
 		d.announceWill(w)
 		d.storeWill(ctx, w)
 	})
-	if !w.retryable() || !d.unstoredWills.start(s.id, d.o.MaxConnections, func(waiting context.Context) { d.retryWill(waiting, w) }) {
+	if !w.retryable() || !d.unstoredWills.start(s.sessionKey, d.o.MaxConnections, func(waiting context.Context) { d.retryWill(waiting, w) }) {
 		d.endWill(w)
 	}
 }
@@ -71,9 +71,9 @@ func (d *Door) publishWill(s *session) {
 // A dueWill is a will that is being published.
 type dueWill struct {
 	*will
-	clientID string
-	saved    *mqttstate.Session // has the will until it is stored; may be nil
-	outcome  [1]arrival         // of the last attempt to store it
+	owner   sessionKey
+	saved   *mqttstate.Session // has the will until it is stored; may be nil
+	outcome [1]arrival         // of the last attempt to store it
 }
 
 func (w *dueWill) retryable() bool {
@@ -87,16 +87,16 @@ func (d *Door) announceWill(w *dueWill) {
 		return
 	}
 	if w.retain {
-		d.retainIfRoom(&w.publication, w.clientID)
+		d.retainIfRoom(&w.publication, w.owner.id)
 		defer d.saveRetained()
 	}
-	d.fanOut(&w.publication, w.clientID)
+	d.fanOut(&w.publication, w.owner)
 }
 
 func (d *Door) storeWill(ctx context.Context, w *dueWill) {
 	client, err := d.authorizeWill(w.will)
 	w.outcome[0] = arrival{publication: w.publication, unrouted: w.Topic == "", err: err}
-	(&publisher{door: d, id: w.clientID, client: client}).store(ctx, w.outcome[:])
+	(&publisher{door: d, id: w.owner.id, client: client}).store(ctx, w.outcome[:])
 }
 
 // retryWill tries to store a refused will until waiting ends, and then once more. After a stop, the next
@@ -116,14 +116,14 @@ func (d *Door) retryWill(waiting context.Context, w *dueWill) {
 
 // endWill counts a will that was not stored, and removes it from its session.
 func (d *Door) endWill(w *dueWill) {
-	(&publisher{door: d, id: w.clientID}).account(w.outcome[:])
+	(&publisher{door: d, id: w.owner.id}).account(w.outcome[:])
 	w.saved.SetWill(nil)
 }
 
 // willRetries are the goroutines that store refused wills, at most one for each client id.
 type willRetries struct {
 	mu       sync.Mutex
-	byClient map[string]*willRetry
+	byClient map[sessionKey]*willRetry
 }
 
 type willRetry struct {
@@ -132,7 +132,7 @@ type willRetry struct {
 }
 
 // start calls retry on a new goroutine. It returns false if the client id has one, or limit are running.
-func (t *willRetries) start(id string, limit int, retry func(context.Context)) bool {
+func (t *willRetries) start(id sessionKey, limit int, retry func(context.Context)) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.byClient) >= limit || t.byClient[id] != nil {
@@ -153,7 +153,7 @@ func (t *willRetries) start(id string, limit int, retry func(context.Context)) b
 }
 
 // end ends the retries for a client that has returned, so that its will cannot follow its new messages.
-func (t *willRetries) end(id string) {
+func (t *willRetries) end(id sessionKey) {
 	t.mu.Lock()
 	r := t.byClient[id]
 	t.mu.Unlock()

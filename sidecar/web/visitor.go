@@ -10,7 +10,7 @@ import (
 // clientOf returns the sender of a request.
 func clientOf(r *http.Request) ingest.Client {
 	v := httpguard.VisitorOf(r)
-	return ingest.Client{Addr: v.Addr, Peer: v.Peer, User: v.User, Password: v.Password}
+	return ingest.Client{Addr: v.Addr, Peer: v.Peer, User: v.User, Password: v.Password, Tries: v.Tries}
 }
 
 // mayWatch decides who sees the names and figures of topics and upstreams. This host needs no

@@ -13,6 +13,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
@@ -135,7 +136,8 @@ func TestAnEdgeRepliesOnlyToARequestThatItWasGiven(t *testing.T) {
 				message.PropertyReplyToClient, "office", message.PropertyCorrelationID, "1")).Fields.Get("msgId")
 			_, offset, err := message.ParseOffsetID(string(id))
 			fixture.Must(t, err)
-			reply := send(protocol.SendReplyMessageV2, "any", "open", message.PropertyReplyToClient, test.client, message.PropertyCorrelationID, test.correlation)
+			address := clients.Address("admin", test.client) // as the stored request has it
+			reply := send(protocol.SendReplyMessageV2, "any", "open", message.PropertyReplyToClient, address, message.PropertyCorrelationID, test.correlation)
 			set(reply, protocol.FieldRequestOffset, fmt.Sprint(offset))
 			a.want(test.want, reply)
 		}

@@ -60,6 +60,9 @@ type letterChange func(ctx context.Context, letters *deadletters.Store, ids []in
 // changeDeadLetters reads the body before it uses the sidecar, so that a slow client cannot delay a role change.
 func (c *Console) changeDeadLetters(verb string, change letterChange) handler {
 	return func(r *request) (any, error) {
+		if err := r.requireAccount(); err != nil {
+			return nil, err
+		}
 		if !r.may(protocol.UpdateBrokerConfig, "", "") {
 			return nil, errorf(http.StatusForbidden, "user %s may not %s dead letters: that needs the action Update on the cluster", r.visitor.User, verb)
 		}

@@ -37,6 +37,8 @@ func describe(err error) (code int, text string) {
 	switch coded := protocol.AsError(err); {
 	case coded.Code == protocol.NoPermission:
 		return http.StatusForbidden, coded.Remark
+	case coded.Code == protocol.SystemBusy:
+		return http.StatusTooManyRequests, coded.Remark
 	case errors.Is(err, deadletters.ErrNotFound):
 		return http.StatusNotFound, coded.Remark
 	case errors.Is(err, context.Canceled):

@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/rights"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -43,6 +44,17 @@ type handler func(*request) (any, error)
 // require returns an error unless the user may send the remoting request code about a topic and a group.
 func (r *request) require(code protocol.RequestCode, topic, group string) error {
 	if err := r.access.MayRequest(r.visitor.User, r.visitor.Addr.Addr(), code, topic, group); err != nil {
+		return err
+	}
+	if needs, _ := rights.Of(code); needs.Changes() {
+		return r.requireAccount()
+	}
+	return nil
+}
+
+// requireAccount returns an error if there is no authentication, and the visitor's account may not change things.
+func (r *request) requireAccount() error {
+	if err := r.access.MayChangeFrom(r.visitor.Conn); err != nil {
 		return err
 	}
 	return nil

@@ -62,12 +62,16 @@ func (c *Console) checkCredentials(v httpguard.Visitor, useInput bool) error {
 		return errorf(http.StatusUnauthorized, "The console needs the name and the password of a user.")
 	}
 	if input == nil {
-		if err := c.o.Access.SignIn(access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr()); err != nil {
+		switch err := c.o.Access.SignInThrottled(v.Tries, access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr()); {
+		case err == nil:
+			return nil
+		case err.Code == protocol.SystemBusy:
+			return err
+		default:
 			return errorf(http.StatusUnauthorized, "%s", err.Remark)
 		}
-		return nil
 	}
-	err := input.Authenticate(ingest.Client{Addr: v.Addr, Peer: v.Peer, User: v.User, Password: v.Password})
+	err := input.Authenticate(ingest.Client{Addr: v.Addr, Peer: v.Peer, User: v.User, Password: v.Password, Tries: v.Tries})
 	if ingest.Unauthenticated(err) {
 		return errorf(http.StatusUnauthorized, "%s", protocol.AsError(err).Remark)
 	}

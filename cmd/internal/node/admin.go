@@ -114,7 +114,7 @@ func (n *Node) mayWatch(r *http.Request) error {
 	if v.Near {
 		return nil
 	}
-	if err := n.auth.control.SignIn(access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr()); err != nil {
+	if err := n.auth.control.SignInThrottled(v.Tries, access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr()); err != nil {
 		return err
 	}
 	// Metrics name topics, groups and edges, so they need the right that the console's overview needs.
@@ -130,13 +130,16 @@ func (n *Node) mayReadAll(r *http.Request) bool {
 	if v.User == "" {
 		return !users.Authenticates()
 	}
-	return users.SignIn(access.Login{Name: v.User, Password: v.Password}, v.Addr.Addr()) == nil && users.MayReadAll(v.User, v.Addr.Addr())
+	login := access.Login{Name: v.User, Password: v.Password}
+	return users.SignInThrottled(v.Tries, login, v.Addr.Addr()) == nil && users.MayReadAll(v.User, v.Addr.Addr())
 }
 
 func refuseWatcher(w http.ResponseWriter, r *http.Request, err error) {
 	status := http.StatusForbidden
 	if httpguard.VisitorOf(r).User == "" {
 		status = http.StatusUnauthorized
+	} else if protocol.AsError(err).Code == protocol.SystemBusy {
+		status = http.StatusTooManyRequests
 	}
 	httpguard.Reject(w, status, protocol.AsError(err))
 }

@@ -97,9 +97,9 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 	if app.Appeal != nil && app.Token == "" {
 		return s.appeal(r, app, *cmp.Or(app.Refusal, new(enroll.Refusal)))
 	}
-	req, grant, err := s.issuer.Load().Issue(r.TLS.PeerCertificates, app, time.Now())
-	if err != nil {
-		return nil, rejectionOf(err, badRequest)
+	req, grant, rejected := s.checkApplication(r, app)
+	if rejected != nil {
+		return nil, rejected
 	}
 	httpguard.VisitorOf(r).Login.Leave() // its token or certificate is genuine
 	if req.CheckIn != nil && app.Token == "" {
@@ -113,6 +113,26 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 		return nil, rejectionOf(err, unreachable)
 	}
 	return grant, nil
+}
+
+// checkApplication verifies the token or certificate of an application. It slows down an address whose tokens keep failing.
+func (s *Server) checkApplication(r *http.Request, app enroll.Application) (req *enroll.Request, grant *enroll.Grant, _ *rejection) {
+	tries := httpguard.VisitorOf(r).Tries
+	if app.Token == "" {
+		tries = nil
+	}
+	var err error
+	busy := s.badTokens.Check(tries, "", func() bool {
+		req, grant, err = s.issuer.Load().Issue(r.TLS.PeerCertificates, app, time.Now())
+		return err == nil
+	})
+	switch {
+	case busy != nil:
+		return nil, nil, &rejection{overloaded, errors.New(busy.Remark)}
+	case err != nil:
+		return nil, nil, rejectionOf(err, badRequest)
+	}
+	return req, grant, nil
 }
 
 // record has the masters accept a request. All are asked before any records it, because only one may know of a

@@ -190,6 +190,9 @@ func (e *pipeEnd) SetDeadline(t time.Time) error {
 func (*pipeEnd) LocalAddr() net.Addr  { return pipeAddr }
 func (*pipeEnd) RemoteAddr() net.Addr { return pipeAddr }
 
+// InProcess says that the first request is the gateway's own, so failed logins from loopback do not delay it.
+func (*pipeEnd) InProcess() {}
+
 // A serverEnd is the server's end of a pipe.
 type serverEnd struct{ *pipeEnd }
 

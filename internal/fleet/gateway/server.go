@@ -22,6 +22,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -78,6 +79,7 @@ type Server struct {
 	responses      *semaphore.Weighted // see sharedResponses
 	crowded        atomic.Bool         // see crowd
 	warnings       *rate.Limiter
+	badTokens      throttle.Table
 	counters
 
 	mu       sync.Mutex

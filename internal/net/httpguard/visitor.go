@@ -8,16 +8,18 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/sockets"
 )
 
 // A Visitor is the sender of a request.
 type Visitor struct {
 	Addr  netip.AddrPort
-	Peer  *sockets.Peer   // the process at the other end of a unix socket, or nil
-	Near  bool            // the sender is on this host
-	Conn  net.Conn        // the socket, below TLS
-	Login *prelogin.Entry // see Options.Logins
+	Peer  *sockets.Peer    // the process at the other end of a unix socket, or nil
+	Near  bool             // the sender is on this host
+	Conn  net.Conn         // the socket, below TLS
+	Login *prelogin.Entry  // see Options.Logins
+	Tries *throttle.Client // for the check of the credentials
 	// User and Password are the request's basic credentials. Nothing has checked them.
 	User, Password string
 
@@ -44,6 +46,7 @@ func WithVisitor(ctx context.Context, conn net.Conn) context.Context {
 	}
 	v.Addr, v.Peer = sockets.AddrPort(v.Conn.RemoteAddr()), sockets.PeerOf(v.Conn)
 	v.Near = access.IsNear(v.Addr.Addr(), sockets.AddrPort(v.Conn.LocalAddr()).Addr())
+	v.Tries = throttle.NewClient(ctx, v.Addr.Addr())
 	return context.WithValue(ctx, visitorKey{}, v)
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/net/rawsocket"
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
@@ -136,6 +137,7 @@ func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, e
 		}
 	}
 	conn.login, conn.stopping = login, serving
+	conn.tries = throttle.NewClient(serving, conn.remote.Addr())
 	return conn, nil
 }
 
@@ -167,6 +169,7 @@ type clientConn struct {
 	written       atomic.Int64
 	release       func()
 	login         *prelogin.Entry
+	tries         *throttle.Client
 
 	stopping context.Context // ends when the server stops; nil until HTTP/2 has begun
 	calls    atomic.Int64

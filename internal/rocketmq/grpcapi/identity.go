@@ -1,6 +1,7 @@
 package grpcapi
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha1" // the protocol's; as a keyed hash it holds
 	"encoding/hex"
@@ -30,7 +31,18 @@ func (c *call) identify() (identity, error) {
 	}
 	user, signature := parseAuthorization(c.header("authorization"))
 	if id.user = user; user != "" {
-		id.password = provenPassword(c.o.Engine.Passwords(user), c.header("x-mq-date-time"), signature)
+		passwords, tries := c.o.Engine.Passwords(user), c.conn.tries
+		// Without authentication, only a sidecar's input can ask for a password.
+		if !c.o.Budget.Logins().Required() && (!c.o.Sidecar || cmp.Or(passwords...) == "") {
+			tries = nil
+		}
+		busy := c.o.Failures.Check(tries, user, func() bool {
+			id.password = provenPassword(passwords, c.header("x-mq-date-time"), signature)
+			return id.password != ""
+		})
+		if busy != nil {
+			return id, busy
+		}
 	}
 	if id.password == "" && c.o.Budget.Logins().Required() {
 		err := failf(rmqv2.Code_UNAUTHORIZED, "requests must be signed here, and the signature does not fit: there is no user %.64q with this password", user)

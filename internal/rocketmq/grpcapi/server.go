@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/tap"
 
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -48,7 +49,7 @@ type Engine interface {
 	Passwords(user string) []string
 }
 
-// Options configure a Server. Only TLS, NameServers, Network and Signer may be nil.
+// Options configure a Server. Only TLS, NameServers, Network, Signer and Failures may be nil.
 type Options struct {
 	Engine Engine
 	// Sidecar says that the engine is one, and so its own name server.
@@ -63,6 +64,8 @@ type Options struct {
 
 	Network sockets.Network   // dials other servers
 	Signer  *signature.Signer // of a super user; it tells other servers the address of a client
+	// Failures slows down failed logins. It is the engine's, so that an address has one rate for all listeners.
+	Failures *throttle.Table
 	// Budget must not be the engine's: a call holds its memory while the engine waits for some.
 	Budget *membudget.Budget
 	Logger *slog.Logger

@@ -139,7 +139,7 @@ func (w *workload) change(count int) {
 			func() { s.Received(uint16(n), Location{"t", 1, 2}) },
 			func() { s.EndReceive(uint16(n)) },
 		}
-		if w.store.state.clients[fmt.Sprint("client", i)] == nil {
+		if w.store.state.clients[clientKey{fmt.Sprint("client", i), "user"}] == nil {
 			create()
 		} else {
 			steps[w.rng.IntN(len(steps))]()

@@ -43,7 +43,7 @@ func startServer(t *testing.T, dir string, fsys segment.FS) *server {
 func (s *server) session(clientID string) *Session {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
-	return s.store.state.clients[clientID]
+	return s.store.state.clients[clientKey{id: clientID}]
 }
 
 // append adds a message to the spool without waiting for its flush.

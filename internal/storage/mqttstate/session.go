@@ -20,7 +20,7 @@ type Session struct {
 	receipts       map[uint16]Receipt
 }
 
-// Create starts a session whose client is connected. It replaces a session with the same client id.
+// Create starts a session whose client is connected. It replaces a session with the same client id and user.
 func (st *Store) Create(clientID, user string, expiry time.Duration) *Session {
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -11,13 +11,16 @@ type state struct {
 	mark     string
 	feeds    map[string]string
 	sessions map[uint64]*Session
-	clients  map[string]*Session
+	clients  map[clientKey]*Session
 	messages map[uint64]*Message
 	lastID   uint64 // of sessions, messages and deliveries
 }
 
+// A clientKey has at most one session.
+type clientKey struct{ id, user string }
+
 func newState() *state {
-	return &state{feeds: map[string]string{}, sessions: map[uint64]*Session{}, clients: map[string]*Session{}, messages: map[uint64]*Message{}}
+	return &state{feeds: map[string]string{}, sessions: map[uint64]*Session{}, clients: map[clientKey]*Session{}, messages: map[uint64]*Message{}}
 }
 
 func (t *state) newID() uint64 {
@@ -37,10 +40,10 @@ func (t *state) apply(c *change) {
 		c.message.id, c.message.refs = c.messageID, 0
 		t.messages[c.messageID] = c.message
 	case kindCreate:
-		t.remove(t.clients[c.name])
+		t.remove(t.clients[clientKey{c.name, c.text}])
 		t.remove(t.sessions[c.session])
 		s := &Session{id: c.session, clientID: c.name, user: c.text, expiry: c.expiry}
-		t.sessions[s.id], t.clients[s.clientID] = s, s
+		t.sessions[s.id], t.clients[clientKey{s.clientID, s.user}] = s, s
 	default:
 		if s := t.sessions[c.session]; s != nil {
 			t.applyToSession(s, c)
@@ -107,7 +110,7 @@ func (t *state) remove(s *Session) {
 	}
 	s.will, s.subscriptions, s.deliveries, s.receipts = Will{}, nil, nil, nil
 	delete(t.sessions, s.id)
-	delete(t.clients, s.clientID)
+	delete(t.clients, clientKey{s.clientID, s.user})
 }
 
 func (t *state) release(m *Message) {
@@ -148,11 +151,13 @@ func (t *state) snapshot(emit func(change)) {
 	}
 }
 
-// export returns a copy of the sessions' content, sorted by client id.
+// export returns a copy of the sessions' content, sorted by client id and user.
 func (t *state) export() (sessions []RestoredSession) {
-	for _, clientID := range slices.Sorted(maps.Keys(t.clients)) {
-		s := t.clients[clientID]
-		r := RestoredSession{Session: s, ClientID: clientID, User: s.user, Peer: s.peer, Expiry: s.expiry, Left: s.left, Receipts: maps.Clone(s.receipts)}
+	order := func(a, b *Session) int {
+		return cmp.Or(cmp.Compare(a.clientID, b.clientID), cmp.Compare(a.user, b.user))
+	}
+	for _, s := range slices.SortedFunc(maps.Values(t.clients), order) {
+		r := RestoredSession{Session: s, ClientID: s.clientID, User: s.user, Peer: s.peer, Expiry: s.expiry, Left: s.left, Receipts: maps.Clone(s.receipts)}
 		r.LastPacketID = s.lastPacketID
 		if will := s.will; will.Message != nil {
 			r.Will = &will

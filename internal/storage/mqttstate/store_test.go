@@ -226,3 +226,12 @@ func TestFileIsCompacted(t *testing.T) {
 		}
 	}
 }
+
+func TestSessionsOfTwoUsersWithOneClientIDAreKept(t *testing.T) {
+	s := newState()
+	s.apply(&change{kind: kindCreate, session: 1, name: "a", text: "bob"})
+	s.apply(&change{kind: kindCreate, session: 2, name: "a", text: "alice"})
+	if got := s.export(); len(got) != 2 || got[0].User != "alice" || got[1].User != "bob" {
+		t.Errorf("got the sessions %+v, want those of alice and bob", got)
+	}
+}

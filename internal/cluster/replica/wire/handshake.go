@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"context"
 	"crypto/ed25519"
 	"crypto/hkdf"
 	"crypto/rand"
@@ -17,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -25,7 +27,10 @@ import (
 const magic = "\xd3SLUICE"
 
 // Security says how connections are protected. The zero value permits plain text on loopback only.
-type Security struct{ config *tls.Config }
+type Security struct {
+	config   *tls.Config
+	failures *throttle.Table
+}
 
 // NewSecurity returns mutual TLS 1.3 with keys derived from shared secrets. It presents the key of the
 // first secret and accepts that of any. No certificate expires, because edge hosts may have a wrong date.
@@ -46,7 +51,7 @@ func NewSecurity(secrets [][]byte) (Security, error) {
 	if err != nil {
 		return Security{}, err
 	}
-	return Security{&tls.Config{
+	return Security{failures: new(throttle.Table), config: &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 		Certificates: []tls.Certificate{{Certificate: [][]byte{certificate}, PrivateKey: keys[0]}},
 		// The key is pinned instead of verifying a chain. The handshake proves that the peer has its private half.
@@ -113,11 +118,28 @@ func (s Security) ServerStream(raw net.Conn) (net.Conn, error) {
 			return nil, err
 		}
 	}
-	stream, err := s.secure(raw, theirs, tls.Server)
+	stream, err := s.secure(raw, theirs, s.throttledServer)
 	if errors.Is(err, errOtherSecret) {
 		linger(raw)
 	}
 	return stream, err
+}
+
+// throttledServer is tls.Server for a listener that slows down an address whose secrets keep failing.
+func (s Security) throttledServer(raw net.Conn, config *tls.Config) *tls.Conn {
+	tries := throttle.NewClient(context.Background(), sockets.AddrPort(raw.RemoteAddr()).Addr())
+	throttled := config.Clone()
+	throttled.VerifyConnection = func(state tls.ConnectionState) (err error) {
+		busy := s.failures.Check(tries, "", func() bool {
+			err = config.VerifyConnection(state)
+			return err == nil
+		})
+		if busy != nil {
+			return busy
+		}
+		return err
+	}
+	return tls.Server(raw, throttled)
 }
 
 var errOtherSecret = errors.New("the peer has another secret")
