@@ -24,7 +24,8 @@ type Encryption uint8
 
 // The values of sslmode.
 const (
-	Unstated Encryption = iota
+	Preferred Encryption = iota // with TLS if the server accepts that; the default
+	Allowed                     // without TLS if the server accepts that
 	Disabled
 	Required
 )
@@ -229,12 +230,16 @@ func (u *URL) set(name, value string) (err error) {
 // and the host name, as verify-full does.
 func parseSSLMode(mode string) (Encryption, error) {
 	switch mode {
+	case "prefer":
+		return Preferred, nil
+	case "allow":
+		return Allowed, nil
 	case "disable":
 		return Disabled, nil
 	case "require", "verify-ca", "verify-full":
 		return Required, nil
 	}
-	return Unstated, errors.New("want sslmode=verify-full or sslmode=disable; Sluice does not fall back from TLS to an unencrypted connection")
+	return Preferred, errors.New("want sslmode=verify-full, verify-ca, require, prefer, allow or disable")
 }
 
 // settleEncryption lets the parameters that need TLS turn it on, unless sslmode turns it off.

@@ -29,6 +29,9 @@ func TestParseURL(t *testing.T) {
 		"postgres://db?connect_timeout=10&application_name=shop&keepalives=1&gssencmode=disable": {Hosts: db, Application: "shop", ConnectTimeout: 10 * time.Second},
 		"postgres://db?channel_binding=require":                                                  {Hosts: db, ChannelBinding: "require", Encryption: Required},
 		"postgres://db?sslrootcert=system":                                                       {Hosts: db, Encryption: Required},
+		"postgres://db?sslmode=prefer":                                                           {Hosts: db, Encryption: Preferred},
+		"postgres://db?sslmode=allow":                                                            {Hosts: db, Encryption: Allowed},
+		"postgres://db?sslmode=prefer&sslrootcert=a":                                             {Hosts: db, Encryption: Required, CA: "a"},
 		"postgres://db?sslrootcert=/ca.pem&sslmode=disable":                                      {Hosts: db, Encryption: Disabled},
 		"postgres://db?sslmode=verify-ca&sslrootcert=a&sslcert=b&sslkey=c%20d&":                  {Hosts: db, Encryption: Required, CA: "a", Cert: "b", Key: "c d"},
 	} {
@@ -55,7 +58,7 @@ func TestErrorsOfURLsShowNoPassword(t *testing.T) {
 		"postgres://u:hunter2@/plant?host=a,b&port=1,2,3":       "one for each host",
 		"postgres://u:hunter2@db/a%00b":                         "zero character",
 		"postgres://db?service=hunter2":                         "service is not supported",
-		"postgres://u:hunter2@db/plant?sslmode=prefer":          "does not fall back",
+		"postgres://u:hunter2@db/plant?sslmode=on":              "want sslmode=",
 		"postgres://db?target_session_attrs=standby":            "Sluice writes",
 		"postgres://db?channel_binding=require&sslmode=disable": "needs TLS",
 	} {

@@ -44,7 +44,12 @@ func (c *session) endTransaction() {
 func (c *session) serve() {
 	defer c.server.locked(c.terminate)
 	client := pgproto3.NewBackend(c.conn, c.conn)
-	if _, err := client.ReceiveStartupMessage(); err != nil {
+	first, err := client.ReceiveStartupMessage()
+	if _, wantsTLS := first.(*pgproto3.SSLRequest); wantsTLS {
+		_, _ = c.conn.Write([]byte("N")) // a failure shows at the next read
+		_, err = client.ReceiveStartupMessage()
+	}
+	if err != nil {
 		return
 	}
 	client.Send(&pgproto3.AuthenticationOk{})

@@ -220,7 +220,7 @@ func TestEnvironmentChangesNoSetting(t *testing.T) {
 	o := Options{URL: "postgres://u@db", Table: "readings"}
 	d, err := New(o)
 	fixture.Must(t, err)
-	if c := d.pool.configFor(d.pool.url.Hosts[0], nil); c.Host != "db" || c.Port != 5432 || c.Database != "u" || c.User != "u" || *d.pool.password.Load() != "" ||
+	if c := d.pool.configFor(d.pool.url.Hosts[0], nil, d.pool.config.TLSConfig); c.Host != "db" || c.Port != 5432 || c.Database != "u" || c.User != "u" || *d.pool.password.Load() != "" ||
 		c.TLSConfig != nil || len(c.Fallbacks) > 0 || len(c.RuntimeParams) != 2 || c.RuntimeParams["application_name"] != "sluice" {
 		t.Errorf("%+v", c)
 	}

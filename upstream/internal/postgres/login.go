@@ -54,16 +54,15 @@ func loginConfig(url *pgtarget.URL, encryption *tls.Config) (*pgconn.Config, err
 	return config, nil
 }
 
-// configFor returns pgconn's settings for a login on an open socket.
-func (p *pool) configFor(host pgtarget.Host, socket net.Conn) *pgconn.Config {
+// configFor returns pgconn's settings for a login on an open socket. encryption is nil for a login without TLS.
+func (p *pool) configFor(host pgtarget.Host, socket net.Conn, encryption *tls.Config) *pgconn.Config {
 	config, unused := p.config.Copy(), make(chan net.Conn, 1)
 	config.Host, config.Port, config.Password = host.Name, host.Port, *p.password.Load()
+	config.TLSConfig = encryption.Clone()
 	switch {
-	case host.IsSocket(): // the server has no TLS there
-		config.TLSConfig = nil
-	case config.TLSConfig != nil:
-		config.TLSConfig.ServerName = cmp.Or(config.TLSConfig.ServerName, host.Name)
-	case p.url.Encryption == pgtarget.Unstated:
+	case encryption != nil:
+		config.TLSConfig.ServerName = cmp.Or(encryption.ServerName, host.Name)
+	case !host.IsSocket() && p.url.Encryption != pgtarget.Disabled:
 		config.RequireAuth = "!password" // that method sends it as it is
 	}
 	unused <- socket
@@ -104,47 +103,76 @@ func (p *pool) logIn(ctx context.Context, c *conn) (err error) {
 	return err
 }
 
+// logInAt logs in at one host, with each of its transports until the server accepts one.
 func (p *pool) logInAt(ctx context.Context, c *conn, host pgtarget.Host) error {
 	limited, cancel := context.WithTimeout(ctx, cmp.Or(p.url.ConnectTimeout, p.timeout))
 	defer cancel()
 	if c.address = host.Address(); host.IsSocket() {
 		c.address = sockets.UnixPrefix + c.address
 	}
-	socket, err := p.link.Connect(limited, c.address, nil, c.meter)
-	if link.IsPaused(err) { // it names the server already
-		return err
-	} else if err != nil {
-		return fmt.Errorf("cannot connect to PostgreSQL at %s: %w", c.address, err)
-	}
-	if err := p.adopt(c, socket); err != nil {
-		return err
-	}
-	if c.session, err = pgconn.ConnectConfig(limited, p.configFor(host, socket)); err != nil {
+	var failures []error
+	for _, encryption := range p.transports(host) {
+		socket, err := p.link.Connect(limited, c.address, nil, c.meter)
+		if link.IsPaused(err) { // it names the server already
+			return err
+		} else if err != nil {
+			return fmt.Errorf("cannot connect to PostgreSQL at %s: %w", c.address, err)
+		}
+		if err := p.adopt(c, socket); err != nil {
+			return err
+		}
+		c.session, err = pgconn.ConnectConfig(limited, p.configFor(host, socket, encryption))
+		if err == nil {
+			if err := p.claimPlace(ctx, c); err != nil {
+				return fmt.Errorf("cannot use PostgreSQL at %s: %w", c.address, err)
+			}
+			return nil
+		}
 		p.disconnect(c)
-		return p.loginFailed(c.address, err)
+		failures = append(failures, err)
+		if !rejectsTransport(err) {
+			break
+		}
 	}
-	if err := p.claimPlace(ctx, c); err != nil {
-		return fmt.Errorf("cannot use PostgreSQL at %s: %w", c.address, err)
-	}
-	return nil
+	return p.loginFailed(c.address, failures)
 }
 
 // loginFailed returns the error of a login, and has the link slow down the attempts that the server rejects.
-func (p *pool) loginFailed(address string, err error) error {
-	const invalidAuthorization = "28"
-	rejected := link.IsCertificateError(err)
-	if response, ok := errors.AsType[*pgconn.PgError](err); ok {
-		// PgBouncer has one code for all of its errors.
-		rejected = strings.HasPrefix(response.Code, invalidAuthorization) || strings.Contains(response.Message, "authentication failed")
-		err = errors.New(describe(response))
-	} else if strings.Contains(err.Error(), "require_auth") { // pgconn has no type for this error
-		rejected, err = true, errors.New("the server asks for the password in clear text; use TLS or SCRAM, or allow it with sslmode=disable")
-	} else if failed, ok := errors.AsType[*pgconn.ConnectError](err); ok {
-		err = failed.Unwrap()
+// failures has an error for each transport that was tried.
+func (p *pool) loginFailed(address string, failures []error) error {
+	var causes error
+	rejected := false
+	for _, failure := range failures {
+		if lacksTLS(failure) && len(failures) > 1 { // that is no fault if TLS is optional
+			continue
+		}
+		isRejection, cause := explainLogin(failure)
+		rejected = rejected || isRejection
+		if causes != nil && causes.Error() != cause.Error() {
+			cause = fmt.Errorf("%w; %w", causes, cause)
+		}
+		causes = cause
 	}
-	err = fmt.Errorf("cannot log in to PostgreSQL at %s as %s: %w", address, redact.Quote(p.url.User), err)
+	err := fmt.Errorf("cannot log in to PostgreSQL at %s as %s: %w", address, redact.Quote(p.url.User), causes)
 	if rejected {
 		p.link.Rejected(address, err)
 	}
 	return err
+}
+
+// explainLogin reports whether pgconn's error is a rejection of the login or a certificate, and returns its cause.
+func explainLogin(err error) (rejected bool, cause error) {
+	const invalidAuthorization = "28"
+	if response, ok := errors.AsType[*pgconn.PgError](err); ok {
+		// PgBouncer has one code for all of its errors.
+		rejected = strings.HasPrefix(response.Code, invalidAuthorization) || strings.Contains(response.Message, "authentication failed")
+		return rejected, errors.New(describe(response))
+	}
+	if wantsClearPassword(err) {
+		return true, errors.New("the server asks for the password in clear text; use TLS or SCRAM, or allow it with sslmode=disable")
+	}
+	if failed, ok := errors.AsType[*pgconn.ConnectError](err); ok {
+		err = failed.Unwrap()
+	}
+	return link.IsCertificateError(err), err
 }

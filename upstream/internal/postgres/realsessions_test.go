@@ -132,9 +132,12 @@ func TestLogins(t *testing.T) {
 		{"shop:right-secret", s.Address, "?channel_binding=require", trusting, ""},
 		{"shop:wrong-secret", s.Address, "", trusting, "password authentication failed"},
 		{"shop:wrong-secret", pooler, "", trusting, "authentication failed"},
-		{"shop:right-secret", s.Address, "", nil, "no encryption"},
+		{"shop:right-secret", s.Address, "?sslmode=disable", nil, "no encryption"},
+		{"shop:right-secret", pooler, "", nil, ""},
+		{"shop:right-secret", pooler, "?sslmode=allow", nil, ""},
+		{"shop:wrong-secret", pooler, "", nil, "authentication failed"},
+		{"shop:wrong-secret", s.Address, "", nil, "password authentication failed"},
 		{"shop:right-secret", s.Address, "?sslmode=require", nil, "unknown authority"},
-		{"plain:right-secret", s.Address, "", nil, "in clear text"},
 		{"plain:right-secret", s.Address, "?sslmode=disable", nil, ""},
 	} {
 		d := start(t, new(forwardtest.NoteStore), Options{URL: "postgres://" + c.login + "@" + c.address + "/postgres" + c.query, Table: "readings", TLS: c.tls})
@@ -147,6 +150,42 @@ func TestLogins(t *testing.T) {
 			d.Features().UseSecret("right-secret")
 			d.pool.link.RetryNow()
 			fixture.Must(t, d.Features().Probe(t.Context()))
+		}
+	}
+}
+
+func TestOptionalTLS(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	s.SQL(`CREATE USER either SUPERUSER PASSWORD 'secret'; CREATE USER only_tls SUPERUSER PASSWORD 'secret';
+		CREATE USER no_tls SUPERUSER PASSWORD 'secret'; CREATE USER clear SUPERUSER PASSWORD 'secret'; CREATE USER clear_no_tls PASSWORD 'secret'`)
+	s.SQL(`DO $$ BEGIN EXECUTE format('COPY (VALUES (%L), (%L), (%L), (%L), (%L), (%L)) TO %L', 'host all postgres all trust',
+		'host all either all scram-sha-256', 'hostssl all only_tls all scram-sha-256', 'hostnossl all no_tls all scram-sha-256',
+		'host all clear all password', 'hostnossl all clear_no_tls all password', current_setting('hba_file')); END $$`)
+	s.Stop()
+	s.Start()
+	for i, c := range []struct{ user, query, want string }{
+		{"either", "", "encrypted"},
+		{"either", "&sslmode=prefer", "encrypted"},
+		{"either", "&sslmode=allow", "plain"},
+		{"either", "&sslmode=disable", "plain"},
+		{"only_tls", "", "encrypted"},
+		{"only_tls", "&sslmode=allow", "encrypted"},
+		{"no_tls", "", "plain"},
+		{"clear", "", "encrypted"},
+		{"clear", "&sslmode=allow", "encrypted"},
+		{"clear_no_tls", "", "in clear text"},
+	} {
+		application := fmt.Sprint("case", i)
+		url := "postgres://" + c.user + ":secret@" + s.Address + "/postgres?application_name=" + application + c.query
+		err := start(t, new(forwardtest.NoteStore), Options{URL: url, Table: "readings"}).Features().Probe(t.Context())
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(s.SQL(`SELECT CASE bool_and(ssl) WHEN true THEN 'encrypted' WHEN false THEN 'plain' END
+				FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = '` + application + `'`))
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s%s: got %q, want %q", c.user, c.query, got, c.want)
 		}
 	}
 }
