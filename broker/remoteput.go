@@ -39,6 +39,11 @@ func (l *lander) servePut(ctx context.Context, conn *remoting.Conn, req *protoco
 	if err := r.decode(req.Body, mark); err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "cannot read the messages: %v", err)
 	}
+	for i := range r.messages {
+		if err := checkRelayed(h.Topic, r.messages[i].Properties); err != nil {
+			return nil, err
+		}
+	}
 	if _, err := l.find([]byte(h.Topic), []byte(message.TopicAutoCreate), h.Queues, false); err != nil {
 		return nil, suspensionError(err)
 	}

@@ -126,7 +126,7 @@ func (r *replier) push(ctx context.Context, from netip.AddrPort, h *protocol.Sen
 func (r *replier) keep(ctx context.Context, from netip.AddrPort, h *protocol.SendMessageRequest, body []byte, answer *protocol.SendMessageResponse) {
 	stored, err := r.store(ctx, string(h.Topic), from, []message.Message{{
 		QueueID: answer.QueueID, Flag: h.Flag, SysFlag: message.SysFlag(h.SysFlag), BornTimestamp: h.BornTimestamp,
-		ReconsumeTimes: h.ReconsumeTimes, Body: body, Properties: h.Properties,
+		ReconsumeTimes: h.ReconsumeTimes, Body: body, Properties: withoutRelayRequest(h.Properties),
 	}})
 	if err != nil {
 		r.log.Warn("delivered a reply, but cannot store it", "topic", string(h.Topic), "err", err)

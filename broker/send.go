@@ -313,7 +313,7 @@ func batchError(err error) error {
 	return protocol.Errorf(protocol.MessageIllegal, "batch body: %v", err)
 }
 
-// screenAndStage passes the current message through the Screen, if there is one, and stages it.
+// screenAndStage passes the current message through the Screen, or else checkRelayed, and stages it.
 func (s *sendStream) screenAndStage(req *protocol.Command, kind messageKind) error {
 	m, burst := &s.staged.message, &s.staged.burst
 	if s.screen != nil {
@@ -323,6 +323,8 @@ func (s *sendStream) screenAndStage(req *protocol.Command, kind messageKind) err
 			return err
 		}
 		burst.screened, m.Properties = screened, screened
+	} else if err := checkRelayed(m.Topic, m.Properties); err != nil {
+		return err
 	}
 	var o stageOptions
 	o.kind, o.conn, o.req, o.marks[0] = kind, s.conn, req, burst.mark

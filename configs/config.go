@@ -371,6 +371,9 @@ type HTTPDoor struct {
 	// Topic in which the relay stores requests to paths that are not the input's own, for shippers whose settings have
 	// only a host and a port. If it is empty, they get 404.
 	RelayTopic string `koanf:"relay_topic" reload:"live"`
+	// Paths that the relay passes on besides the writes of the APIs that it knows, such as `/hooks/orders`. `/hooks/*` includes all
+	// below. Every client can post to them with the upstream's login.
+	RelayPaths []string `koanf:"relay_paths" reload:"live"`
 	// Host names under which browsers may use a loopback port, besides `localhost` and IP addresses. `*.example.com`
 	// matches subdomains, and `*` every name. If set, it also applies to a port on another address.
 	AllowedHosts []string `koanf:"allowed_hosts"`

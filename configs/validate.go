@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/net/listen"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -174,6 +175,11 @@ func (k *checker) doors(d *Doors) {
 	k.hosts("sidecar.inputs.http.allowed_hosts", d.HTTP.AllowedHosts)
 	if d.HTTP.RelayTopic != "" {
 		k.ordinaryTopic("sidecar.inputs.http.relay_topic", d.HTTP.RelayTopic)
+	}
+	for _, path := range d.HTTP.RelayPaths {
+		if !httpprops.IsRelayPath(path) || strings.Contains(strings.TrimSuffix(path, "/*"), "*") {
+			k.failf("sidecar.inputs.http.relay_paths", "want a path such as /hooks/orders or /hooks/*, as it is in a URL and without a query, not %q", path)
+		}
 	}
 }
 

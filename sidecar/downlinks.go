@@ -37,10 +37,10 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 		Retained: retained,
 		Settings: o.settings().downlinks(s.edge.ID()), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
 		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints, Expiry: s.expiry, Commands: s.commands,
-		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door("downlink").Position(cursor) },
+		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door(ingest.Downlink).Position(cursor) },
 		Put: func(ctx context.Context, topic string, messages []ingest.Message) error {
 			s.waiting.Add(topic)
-			_, err := s.ingest.Door("downlink").Put(ctx, ingest.Client{Trusted: true}, topic, messages)
+			_, err := s.ingest.Door(ingest.Downlink).Put(ctx, ingest.Client{Trusted: true}, topic, messages)
 			return err
 		},
 	})

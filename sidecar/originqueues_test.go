@@ -105,7 +105,7 @@ func TestEdgesDoNotWaitForEachOther(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		server := startWebhook(t)
-		p := sidecarProducer(t, start(t, t.TempDir(), httpUpstream(server.url), nil))
+		p := sidecarProducer(t, start(t, t.TempDir(), httpUpstream(server.url), relayingAll(nil)))
 		send := func(edge string, bodies ...string) {
 			sure(p.SendTo(deadline(t), firstQueue("hooks"), relayedBy(edge, bodies...)...))
 		}
@@ -136,10 +136,10 @@ func TestEdgesAtTheHTTPInputDoNotWaitForEachOther(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		server := startWebhook(t)
-		hub := start(t, t.TempDir(), httpUpstream(server.url), nil)
+		hub := start(t, t.TempDir(), httpUpstream(server.url), relayingAll(nil))
 		edges, bodies := numbered("edge", 5), numbered("live", 10)
 		for _, id := range edges {
-			edge := start(t, t.TempDir(), httpUpstream(hub.http+"/v1/topics/{topic}/messages"), func(s *setup) { s.EdgeID = id })
+			edge := start(t, t.TempDir(), httpUpstream(hub.http+"/v1/topics/{topic}/messages"), relayingAll(func(s *setup) { s.EdgeID = id }))
 			for _, body := range bodies {
 				edge.post("/v1/topics/hooks/relay/"+id, "", body)
 			}
@@ -156,12 +156,12 @@ func TestEdgeStaysInOrderWhenItGetsAndLosesItsQueue(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		dir, server, bodies := t.TempDir(), startWebhook(t), numbered("n", 40)
 		for i, key := range []string{"device", "", "", "device"} {
-			hub := start(t, dir, httpUpstream(server.url), withHookPolicy(streams.Policy{OrderingKey: key}))
+			hub := start(t, dir, httpUpstream(server.url), relayingAll(withHookPolicy(streams.Policy{OrderingKey: key})))
 			sure(sidecarProducer(t, hub).SendTo(deadline(t), firstQueue("hooks"), relayedBy("a", bodies[10*i:][:10]...)...))
 			time.Sleep(500 * time.Millisecond)
 			hub.stop()
 		}
-		hub := start(t, dir, httpUpstream(server.url), nil)
+		hub := start(t, dir, httpUpstream(server.url), relayingAll(nil))
 		time.Sleep(10 * time.Second)
 		server.want(t, "a", bodies)
 		own := hub.spool.Queue("hooks", 4).Max()
@@ -174,7 +174,7 @@ func TestEdgeStaysInOrderWhenItGetsAndLosesItsQueue(t *testing.T) {
 func TestSenderOfMovedRequestsSeesTheOffsetsOfItsQueue(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		server := startWebhook(t)
-		hub := start(t, t.TempDir(), httpUpstream(server.url), withHookPolicy(streams.Policy{Ack: protocol.LevelUpstream}))
+		hub := start(t, t.TempDir(), httpUpstream(server.url), relayingAll(withHookPolicy(streams.Policy{Ack: protocol.LevelUpstream})))
 		p, plain := sidecarProducer(t, hub), []message.Message{{Topic: "hooks", Body: []byte("plain")}}
 		var sent int64
 		for _, batch := range [][]message.Message{
@@ -204,7 +204,7 @@ func TestSenderOfMovedRequestsSeesTheOffsetsOfItsQueue(t *testing.T) {
 func TestStatusAdvisesOrderNoneForRequestsThatFallBehind(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
-		hub := start(t, t.TempDir(), httpUpstream(startWebhook(t).url), nil)
+		hub := start(t, t.TempDir(), httpUpstream(startWebhook(t).url), relayingAll(nil))
 		p := sidecarProducer(t, hub)
 		time.Sleep(time.Second / 2) // or a sample would coincide with a send
 		for range 22 {

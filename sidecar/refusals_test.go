@@ -275,7 +275,7 @@ func TestOneRequestWith401DoesNotStopItsSeries(t *testing.T) {
 		})
 		edge := start(t, t.TempDir(), httpUpstream(server.url), nil)
 		for _, body := range []string{"#0", "anonymous", "#1", "#2"} {
-			edge.relay("/hook", "", body)
+			edge.relay("/", "", body)
 		}
 		time.Sleep(time.Minute)
 		if server.wantOnce(t, 3); edge.letterBodies() != "anonymous" {
@@ -297,8 +297,8 @@ func TestRetriesOutlastAChangedPassword(t *testing.T) {
 			s.store(body)
 		})
 		edge := start(t, t.TempDir(), httpUpstream(server.url), slowRetries(func(*setup) {}))
-		edge.relay("/hook", "", "#0")
-		edge.relay("/hook", "", "#1")
+		edge.relay("/", "", "#0")
+		edge.relay("/", "", "#1")
 		for _, next := range []int32{http.StatusUnauthorized, 0} {
 			time.Sleep(2 * time.Minute)
 			server.wantOnce(t, 1)

@@ -79,6 +79,7 @@ func startWithRelayedBacklog(t *testing.T, order streams.Order, n int, paths ...
 	})
 	sender := sure(upstream.NewHTTP(upstream.HTTPOptions{URL: "http://" + listener.Addr().String(), Network: network}))
 	i := start(t, t.TempDir(), map[string]upstream.Sender{"far": sender}, func(s *setup) {
+		s.Ingest = allRelayPaths
 		u := s.Upstreams["far"]
 		u.Limit.Messages, u.FreshShare = 1024, 0.2
 		s.Upstreams["far"] = u

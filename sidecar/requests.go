@@ -3,6 +3,7 @@ package sidecar
 import (
 	"bytes"
 	"context"
+	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -14,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/internal/commands/replyto"
 )
 
-// screen returns the engine's broker.Screen. Beyond ingest.Screen, it rejects a message that goes round
+// screen returns the broker.Screen of messages from RocketMQ producers and other sidecars. Beyond ingest.Screen, it rejects a message that goes round
 // a ring, and a request that can get no reply, whose sender would otherwise wait for its timeout. That reason
 // is also logged, because the Java client often loses it.
 func (s *Sidecar) screen() broker.Screen {
@@ -38,6 +39,18 @@ func (s *Sidecar) screen() broker.Screen {
 			return nil, err
 		}
 		return screened, nil
+	}
+}
+
+// engineScreen returns the engine's broker.Screen, which adds the check of relayed requests that ingest does for the other inputs.
+func (s *Sidecar) engineScreen() broker.Screen {
+	screen := s.screen()
+	input := sync.OnceValue(func() *ingest.Door { return s.ingest.Door(rocketName) }) // ingest is opened after the engine
+	return func(dst, group []byte, topic string, props []byte) ([]byte, error) {
+		if err := input().CheckRelayed(props); err != nil {
+			return nil, err
+		}
+		return screen(dst, group, topic, props)
 	}
 }
 

@@ -127,7 +127,7 @@ func TestStatusSaysHowToDropARefusedSeries(t *testing.T) {
 				sure(edge.sidecar.Check(next))
 				edge.sidecar.Apply(next)
 				edge.pushLine("hooks", "quiet", n)
-				edge.post("/v1/topics/hooks/relay/hook", "", "#0")
+				edge.post("/v1/topics/hooks/relay/", "", "#0")
 				time.Sleep(time.Minute)
 				server.want(t, "quiet", n+1)
 				server.want(t, "", 1)

@@ -72,6 +72,9 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 			return nil, err
 		}
 	}
+	if err := d.checkAllRelayed(t); err != nil {
+		return nil, err
+	}
 	if err := d.mayReachLightQueues(c, t.messages); err != nil {
 		return nil, err
 	}

@@ -74,6 +74,8 @@ type rejections struct {
 	total  atomic.Int64
 	active atomic.Bool // there may be streaks
 
+	unlisted unlistedPaths
+
 	mu      sync.Mutex
 	streaks []*streak // the oldest first
 }
@@ -166,8 +168,11 @@ func (d *Door) reportLocked(s *streak) bool {
 	return true
 }
 
-// rejectedProducers returns a problem for each producer that is always rejected, or nil.
+// rejectedProducers returns a problem for each producer that is always rejected and for each unlisted path, or nil.
 func (d *Door) rejectedProducers() (found *health.List) {
+	if unlisted := d.unlistedProblems(); len(unlisted) > 0 {
+		found = &unlisted
+	}
 	d.rejections.mu.Lock()
 	defer d.rejections.mu.Unlock()
 	for _, s := range d.rejections.streaks {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -18,7 +19,8 @@ type DoorSettings struct {
 	Users  map[string]User // by name; if there are any, nobody else gets in
 	Peers  sockets.Circle  // who may come over a unix socket
 
-	RelayTopic string // in which the HTTP input stores requests that name no topic; "" rejects them
+	RelayTopic string           // in which the HTTP input stores requests that name no topic; "" rejects them
+	RelayPaths httpapi.PathList // that messages may name for an HTTP upstream
 }
 
 // RelayTopic returns that of the current settings.

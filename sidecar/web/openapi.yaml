@@ -223,6 +223,7 @@ paths:
       summary: Store a log or metrics shipper's whole request, for an HTTP upstream to replay
       requestBody: {content: {"*/*": {}}}
       responses:
+        "503": {$ref: "#/components/responses/Error", description: "The request cannot be stored now, or its path is neither a known API's write nor in `relay_paths`."}
         default: {description: The response that the shipper's own server would give.}
     put: {<<: *relay, operationId: relayPut}
 

@@ -6,16 +6,13 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
-var (
-	quotation = regexp.MustCompile(`"(\\.|[^"\\])*"`)
-	// pathSecret matches a query that was appended without "?", and a segment as long as a token.
-	pathSecret = regexp.MustCompile(`[?&;=].*|[^/?&;=]{24,}`)
-)
+var quotation = regexp.MustCompile(`"(\\.|[^"\\])*"`)
 
 // record passes the outcome of a producer's request to ingest. Browsers, probes and consumers are not producers.
 func (d *Door) record(r *http.Request, err error) {
@@ -42,7 +39,7 @@ func targetOf(r *http.Request) string {
 	if topic := r.PathValue("topic"); message.ValidateTopic(topic) == nil {
 		return topic
 	}
-	return pathSecret.ReplaceAllString(r.URL.Path, "...")
+	return httpprops.WithoutSecrets(r.URL.Path)
 }
 
 // withoutQuotations removes from an error what it quotes of the body, the credentials and the values of the query.

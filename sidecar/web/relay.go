@@ -98,10 +98,13 @@ func (p *submission) putDelayed(m ingest.Message) ([]ingest.Stored, error) {
 }
 
 // forShipper turns 429, after which Prometheus drops its samples, into 503, and marks a 413 for the status.
-// A sidecar keeps the 429, from which it knows that nothing is stored.
+// A sidecar keeps the 429, from which it knows that nothing is stored. An unlisted path gets 503 too, so that its
+// requests wait in the shipper until it is listed.
 func (p *submission) forShipper(err error) error {
 	own, hasStatus := errors.AsType[*statusError](err)
 	switch {
+	case errors.Is(err, ingest.ErrUnlisted):
+		return &protocol.Error{Code: protocol.ServiceNotAvailable, Remark: protocol.AsError(err).Remark}
 	case err == nil, fromSidecar(p.r):
 	case hasStatus && own.status == http.StatusRequestEntityTooLarge:
 		return errors.Join(err, errOversized)

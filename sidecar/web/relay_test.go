@@ -35,7 +35,7 @@ func TestPartsOfTheRequestAreStoredWithTheBody(t *testing.T) {
 		{"POST relay/_bulk?split=x&u=me&p=word", "Content-Type: application/x-ndjson\nContent-Encoding: gzip\nAuthorization: Token word\nX-A: b c",
 			gzipped("{}"), gzipped("{}"), "application/x-ndjson|gzip|POST /_bulk?split=x|X-A=b+c|relay"},
 	} {
-		d, e := recordingDoor(t, Options{})
+		d, e := relayDoor(t, ingest.DoorSettings{RelayPaths: []string{"/a%2Fb"}}, Options{})
 		if w := ask(d, c.request, c.headers, c.body); w.Code != http.StatusOK {
 			t.Fatalf("%s: %d %s", c.request, w.Code, w.Body)
 		}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -35,7 +36,7 @@ func ship(d *Door, request, headers, body string) *httptest.ResponseRecorder {
 
 func relayDoor(t *testing.T, s ingest.DoorSettings, o Options) (*Door, *ingesttest.Engine) {
 	e := &ingesttest.Engine{}
-	s.RelayTopic = "lo%gs"
+	s.RelayTopic, s.RelayPaths = "lo%gs", append(s.RelayPaths, "/hook", "/metrics/job/*")
 	return newDoor(t, ingest.Options{Engine: e, Settings: ingest.Settings{Name: s}}, o), e
 }
 
@@ -196,4 +197,36 @@ func TestShipperLogsInWithItsToken(t *testing.T) {
 			t.Errorf("%s: %s, and stored %q", headers, w.Body, e.Stored()[0].Properties)
 		}
 	}
+}
+
+func TestUnlistedPathGets503AndIsReported(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		d, e := relayDoor(t, ingest.DoorSettings{}, Options{})
+		problems := func() string { return fmt.Sprint(d.o.Path.Status()[0].Problems()) }
+		w := ship(d, "POST /query?q=DROP+DATABASE+plant", "Content-Type: application/x-protobuf\nContent-Encoding: snappy", "")
+		if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "relay_paths") {
+			t.Errorf("got %d %v %s, want 503 with Retry-After and the key", w.Code, w.Header(), w.Body)
+		}
+		ship(d, "POST /write", "", "point")
+		e.Expect(t, "point")
+		if got := problems(); !strings.Contains(got, `POST "/query"`) || !strings.Contains(got, "relay_paths") || strings.Contains(got, "DROP") {
+			t.Errorf("got %s, want the path and the key, without the query", got)
+		}
+
+		d.o.Path.Apply(ingest.Settings{Name: {RelayTopic: "t", RelayPaths: []string{"/query"}}})
+		if got := problems(); got != "[]" || ship(d, "POST /query", "", "x").Code != http.StatusOK {
+			t.Errorf("got %s, want a listed path to pass without a problem", got)
+		}
+
+		for i := range 100 {
+			ship(d, fmt.Sprint("PUT /other", i), "", "x")
+		}
+		if got := len(d.o.Path.Status()[0].Problems()); got != 8 {
+			t.Errorf("got %d problems, want 8", got)
+		}
+		time.Sleep(15 * time.Minute)
+		if got := problems(); got != "[]" {
+			t.Errorf("got %s, want the problems to end", got)
+		}
+	})
 }

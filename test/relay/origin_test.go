@@ -59,7 +59,7 @@ func TestOriginPassesTwoRelays(t *testing.T) {
 				s.sidecar(1, toSecond)
 				for i, want := range []string{"edge-1", "edge-2", ""} { // a direct message needs no property
 					post(t, s.network, httpInput(i+1), "t", `{"body": "reading", "properties": {"SLUICE_ORIGIN": "mine", `+
-						`"HTTP_CONTENT_TYPE": "a/b", "HTTP_CONTENT_ENCODING": "snappy", "HTTP_RELAY_REQUEST": "POST /w?db=1", "HTTP_RELAY_HEADERS": "A=b"}}`)
+						`"HTTP_CONTENT_TYPE": "a/b", "HTTP_CONTENT_ENCODING": "snappy", "HTTP_RELAY_REQUEST": "POST /write?db=1", "HTTP_RELAY_HEADERS": "A=b"}}`)
 					edge := fmt.Sprint("edge-", i+1)
 					r := s.want(edge+".t", "reading")[0]
 					if header(r, origin.Property) != want || header(r, "SLUICE_EDGE") != "edge-3" || header(r, "site") != edge {

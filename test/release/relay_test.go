@@ -40,7 +40,7 @@ func TestRelayedRequestsUpgrade(t *testing.T) {
 
 		received := recordRequests(t, address)
 		e.start(current)
-		last := relayedRequest{method: "POST", target: "/last", body: "after"}
+		last := relayedRequest{method: "POST", target: "/v1/logs", body: "after"}
 		e.relay(last)
 		for _, want := range append(slices.Clone(relayedRequests), last) {
 			select {

@@ -15,9 +15,9 @@ func (s *scenario) relayRequests() {
 	e := newOfflineEdge(s.t)
 	e.start(s.version)
 	defer e.Stop()
+	s.request(e.http, http.StatusOK, "POST"+relay, "text")
+	s.request(e.http, http.StatusNoContent, "POST"+relay+"/write?db=plant", "text")
 	for _, method := range []string{"POST", "PUT"} {
-		s.request(e.http, http.StatusOK, method+relay, "text")
-		s.request(e.http, http.StatusNoContent, method+relay+"/write?db=plant", "text")
 		s.record(e.http, http.StatusOK, method+relay+"/_bulk", "{}\n")
 	}
 	s.request(e.http, http.StatusNoContent, "GET"+relay+"/ping", "")

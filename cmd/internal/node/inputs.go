@@ -71,6 +71,7 @@ func ingestSettings(c *configs.Config) (_ ingest.Settings, err error) {
 	all := ingest.Settings{}
 	for _, in := range inputsOf(&c.Sidecar.Doors) {
 		settings := inputSettings(in.limits, in.users)
+		settings.RelayPaths = c.Sidecar.Doors.HTTP.RelayPaths // every input can carry a relayed request
 		if in.name == "http" {
 			settings.RelayTopic = c.Sidecar.Doors.HTTP.RelayTopic
 		}

@@ -123,6 +123,15 @@ func staysBelow(escaped string) bool {
 		utf8.ValidString(path) && !strings.ContainsFunc(path, unicode.IsControl)
 }
 
+// IsRelayPath reports whether a request can have an escaped path, which is not empty.
+func IsRelayPath(escaped string) bool { return escaped != "" && staysBelow(escaped) }
+
+// pathSecret matches a query that was appended without "?", and a segment as long as a token.
+var pathSecret = regexp.MustCompile(`[?&;=].*|[^/?&;=]{24,}`)
+
+// WithoutSecrets returns a path with "..." in place of what may be a secret.
+func WithoutSecrets(path string) string { return pathSecret.ReplaceAllString(path, "...") }
+
 // Leftover marks a dead letter whose body is not its producer's, but is ready for the server. It has been through the route's
 // template, and no checksum in a header of the producer fits it.
 const Leftover = "SLUICE_LEFTOVER"
