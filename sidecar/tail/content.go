@@ -46,10 +46,10 @@ func statusOfOpen(h *os.File) (status, error) {
 // errRaced reports that a file changed between two steps. The next scan tries again.
 var errRaced = errors.New("the file changed meanwhile")
 
-// openInode opens path if it still leads to the inode. A pipe that has replaced the file does not block it.
+// openInode opens path if it still leads to the inode, without any link.
 func openInode(path string, want inode) (*os.File, error) {
-	h, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if errors.Is(err, fs.ErrNotExist) {
+	h, err := openWithoutLinks(path)
+	if isAbsent(err) || errors.Is(err, unix.ELOOP) {
 		return nil, errRaced
 	} else if err != nil {
 		return nil, err

@@ -124,7 +124,7 @@ func (s *scan) candidates(l *logFiles, f *file, relatives []relative) func(func(
 	live, wasLive := s.liveEntry(l.name), l.rotation != nil && l.rotation.previous == f
 	return func(yield func(*entry) bool) {
 		offer := func(e *entry) bool {
-			return e == nil || e.taken || f.Ignored && e.name != "" || s.beingCompressed(e) || yield(e)
+			return e == nil || e.taken || !s.mayRead(l.name, e) || f.Ignored && e.name != "" || s.beingCompressed(e) || yield(e)
 		}
 		same := s.byPath[f.Path]
 		if same != nil && same.modified == f.Modified && !f.truncated && (wasLive || !s.reserved[same]) && !offer(same) {

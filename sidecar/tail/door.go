@@ -104,6 +104,7 @@ type Door struct {
 	progressed               bool // the last pass left a log with more to store
 	postponed                bool // it left a log that cannot be read yet
 	scanProblem, readProblem error
+	linkProblems             health.List // as of the last scan
 }
 
 // New loads the positions. It opens no log.
@@ -268,7 +269,7 @@ func (d *Door) skip(l *logFiles, cause string, bytes int64) {
 
 func (d *Door) show() {
 	figures := &ingest.Figures{Sources: int64(d.followed), Dropped: maps.Clone(d.dropped)}
-	var notices health.List
+	notices := slices.Clone(d.linkProblems)
 	now := d.now()
 	for _, l := range d.logs {
 		notices = append(notices, l.guessNotice(now)...)
@@ -281,7 +282,7 @@ func (d *Door) show() {
 		d.warnings.Do(func() { d.o.Logger.Warn("cannot follow a log file; retrying", "err", err) })
 	}
 	d.figures.Store(figures)
-	slices.SortFunc(notices, func(a, b health.Problem) int { return cmp.Compare(a.Subject, b.Subject) })
+	slices.SortStableFunc(notices, func(a, b health.Problem) int { return cmp.Compare(a.Subject, b.Subject) })
 	d.notices.Store(&notices)
 }
 

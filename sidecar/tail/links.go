@@ -24,7 +24,7 @@ func (a *adoption) skippedTargets() (skipped []relative) {
 	between := map[string][]relative{}
 	for _, t := range a.seriesOf(present) {
 		after, before := !early(t.target), compareNatural(t.target, present) < 0
-		if !t.taken && !a.d.history.has(t.entry) && (after && before || wrapped && (after || before)) {
+		if !t.taken && a.mayRead(a.log.name, t.entry) && !a.d.history.has(t.entry) && (after && before || wrapped && (after || before)) {
 			between[t.target] = append(between[t.target], t.relative)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 type entry struct {
 	path string // without links
 	status
+	owner   uint32
 	name    string // a configured name that leads to it, or ""
 	taken   bool   // the scan has decided what the file is
 	related bool   // its name resembles that of a live file
@@ -81,22 +82,36 @@ type listing struct {
 	digest  uint64                // of paths and inodes
 	stable  bool                  // the listing before was the same
 	problem error
+
+	followed     map[uint64]bool      // the inode numbers of the known files
+	chains       map[string][]symlink // the links to files through which each configured name leads
+	barred       map[string]string    // the links to directories that are not followed, and why; "" if nothing is there
+	hardLinks    map[string]string    // the files that are left out for being hard links, and why
+	refusals     map[string]bool      // the reasons that concern a pattern or a log
+	refusedNames map[string]bool      // the configured names that are not followed
 }
 
 type directory struct {
 	entries []*entry
-	links   []string // base names
+	links   []string // base names, also of listing.hardLinks
 	subdirs []string // base names
 	err     error
 
 	searched  bool // its subdirectories are listed
-	unwatched bool // it is listed only as such a subdirectory
+	unwatched bool // it is listed only as such a subdirectory, or is barred
 }
 
 func newListing(patterns []string, logs map[string]*logFiles) *listing {
 	l := &listing{
 		byPath: map[string]*entry{}, byInode: map[uint64][]*entry{}, dirs: map[string]*directory{},
 		parents: map[string]bool{}, targets: map[string]string{}, real: map[string]string{},
+		followed: map[uint64]bool{}, chains: map[string][]symlink{}, barred: map[string]string{}, hardLinks: map[string]string{},
+		refusals: map[string]bool{}, refusedNames: map[string]bool{},
+	}
+	for _, log := range logs {
+		for _, f := range log.files {
+			l.followed[f.Number] = true
+		}
 	}
 	for _, pattern := range patterns {
 		dirs, _ := filepath.Glob(filepath.Dir(pattern)) // Source.Check has checked the pattern
@@ -194,43 +209,18 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// resolve follows a chain of links as far as it goes, and lists the directories on the way.
-func (l *listing) resolve(path string) string {
-	const maxLinks = 40 // as in Linux
-	for range maxLinks {
-		dir, base := filepath.Split(path)
-		l.list(dir)
-		dir = l.realDir(dir)
-		path = filepath.Join(dir, base)
-		next, err := os.Readlink(path)
-		if err != nil {
-			break
-		}
-		if path = next; !filepath.IsAbs(next) {
-			path = dir + "/" + next // not cleaned: ".." may follow a link
-		}
-	}
-	return path
-}
-
-func (l *listing) realDir(dir string) string {
-	if len(dir) > 1 {
-		dir = strings.TrimSuffix(dir, "/")
-	}
-	resolved, ok := l.real[dir]
-	if !ok {
-		resolved, _ = filepath.EvalSymlinks(dir) // list reports the error
-		resolved = cmp.Or(resolved, filepath.Clean(dir))
-		l.real[dir], l.real[resolved] = resolved, resolved
-	}
-	return resolved
-}
-
 // list adds a directory, unless the listing has it.
 func (l *listing) list(dir string) *directory {
 	dir = l.realDir(dir)
 	if d := l.dirs[dir]; d != nil {
 		return d
+	}
+	if why, isBarred := l.barred[dir]; isBarred {
+		if why != "" {
+			l.refusals[why] = true
+		}
+		l.dirs[dir] = &directory{err: fs.ErrNotExist, unwatched: true}
+		return l.dirs[dir]
 	}
 	children, err := os.ReadDir(dir)
 	d := &directory{err: err}
@@ -258,7 +248,11 @@ func (l *listing) add(d *directory, path string) {
 		}
 		return
 	}
-	e := &entry{path: path, status: statusOf(&s)}
+	if why := l.checkHardLink(path, &s); why != "" {
+		l.hardLinks[path], d.links = why, append(d.links, filepath.Base(path))
+		return
+	}
+	e := &entry{path: path, status: statusOf(&s), owner: s.Uid}
 	d.entries, l.byPath[path], l.byInode[e.Number] = append(d.entries, e), e, append(l.byInode[e.Number], e)
 	l.digest += xxhash.Sum64String(path) * (2*e.Number + 1)
 }

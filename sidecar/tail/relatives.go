@@ -58,7 +58,7 @@ func isConventional(live string, a affix, configured bool) bool {
 // relativesOf returns the undecided relatives of a log, the oldest first.
 func (s *scan) relativesOf(l *logFiles) (free []relative) {
 	for _, r := range s.relatives[s.targets[l.name]] {
-		if !r.taken && !s.reserved[r.entry] {
+		if !r.taken && !s.reserved[r.entry] && s.mayRead(l.name, r.entry) {
 			free = append(free, r)
 		}
 	}

@@ -55,7 +55,8 @@ func (d *Door) scan() {
 	logs := slices.SortedFunc(maps.Values(d.logs), func(a, b *logFiles) int { return compareLength(b.name, a.name) })
 	for _, l := range logs {
 		s.reserved[s.liveEntry(l.name)] = true
-		l.blocked, l.storedAt = false, time.Time{}
+		l.blocked = s.refusedNames[l.name] // it keeps its positions until the link is corrected
+		l.storedAt = time.Time{}
 		for _, f := range l.files {
 			s.block(l, s.findByInode(l, f))
 		}
@@ -277,6 +278,7 @@ func (s *scan) publish() {
 	d := s.d
 	clear(d.byPath)
 	d.dirs, d.followed = s.watchedDirs(), 0
+	d.linkProblems = s.linkProblems()
 	for name, l := range d.logs {
 		if len(l.files) == 0 {
 			delete(d.logs, name)
