@@ -267,6 +267,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	answering.members.pops = b.pops
 	administration := b.adminOptions(o)
 	administration.DeleteMessages = b.produce.deleteMessages
+	administration.Unread = unreadCounter{b}
 	if len(o.NameServers) > 0 {
 		administration.GroupsSynced = b.groupSync.tried
 	}

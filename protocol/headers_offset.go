@@ -170,3 +170,12 @@ const (
 	// FieldDifference, in the response to such a request, describes how the members' subscriptions differ.
 	FieldDifference = "sluiceDifference"
 )
+
+const (
+	// FieldUnread, in a request for a topic's statistics, asks how many unread or undelivered messages the deletion of the
+	// topic would destroy. The response has that number in the same field.
+	FieldUnread = "sluiceUnread"
+	// FieldUnreadOfEdge, in a request for all offsets, names an edge. The response then has only FieldUnread, with the
+	// number of messages that would no longer wait for the edge if it were forgotten.
+	FieldUnreadOfEdge = "sluiceUnreadOfEdge"
+)

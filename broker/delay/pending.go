@@ -1,9 +1,11 @@
 package delay
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // recordOverhead is the estimated size of a waiting record without its body.
@@ -46,6 +48,38 @@ func (s *Scheduler) PendingByTopic() map[string]int64 {
 		return false
 	})
 	return byTopic
+}
+
+// Waiting returns how many messages of a topic wait in the timer or on a delay level. It reads those of the levels from the disk.
+func (s *Scheduler) Waiting(topic string) (int64, error) {
+	counter := topicCounter{topic: topic}
+	for _, l := range s.levels.all {
+		for at, end := l.at.Load(), l.queue.Max(); at < end; {
+			var none spool.Records
+			result := s.o.Spool.Read(l.queue, at, spool.Limit{Messages: 1, Bytes: 1}, &counter, &none)
+			none.Release()
+			if result.Err != nil {
+				return 0, fmt.Errorf("cannot read delay level %d: %w", l.number, result.Err)
+			}
+			at = max(result.Next, at+1)
+		}
+	}
+	return counter.messages + s.Pending(func(name string) bool { return name == topic }).Messages, nil
+}
+
+// A topicCounter is a spool.Filter that counts the delayed messages of a topic, and selects none.
+type topicCounter struct {
+	topic    string
+	messages int64
+}
+
+func (*topicCounter) MatchTags(int64) bool { return true }
+
+func (c *topicCounter) MatchProperties(properties []byte) bool {
+	if topic, _ := message.Property(properties, message.PropertyRealTopic); string(topic) == c.topic {
+		c.messages++
+	}
+	return false
 }
 
 // LocalCopies returns how many messages wait for local consumers only; see Accept.

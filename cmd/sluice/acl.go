@@ -136,7 +136,7 @@ from a rule, use "sluice acl grant --replace".`,
 			if err != nil {
 				return err
 			}
-			if err := confirmPlan(ask, "Delete these rules?", rules, renderAccessRules); err != nil {
+			if err := confirmPlan(ask, "Delete these rules?", 0, rules, renderAccessRules); err != nil {
 				return err
 			}
 			changes, err := a.Revoke(ctx, user, resources)

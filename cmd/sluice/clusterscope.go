@@ -122,15 +122,14 @@ func printWarnings(w io.Writer, changes []clusteradmin.Change) {
 	}
 }
 
-// confirmPlan shows a plan and asks the question, if there is a user to ask.
-func confirmPlan[T any](ask *confirmer, question string, plan T, render func(io.Writer, T) error) error {
-	if !ask.asks() {
-		return nil
+// confirmPlan shows a plan and asks the question, if there is a user to ask. The plan would destroy so many unread messages.
+func confirmPlan[T any](ask *confirmer, question string, unread int64, plan T, render func(io.Writer, T) error) error {
+	if ask.asks() {
+		if err := render(ask.cmd.ErrOrStderr(), plan); err != nil {
+			return err
+		}
 	}
-	if err := render(ask.cmd.ErrOrStderr(), plan); err != nil {
-		return err
-	}
-	return ask.confirm(question)
+	return ask.confirmLoss(question, func() loss { return loss{messages: unread} })
 }
 
 // firstArgument checks the number of arguments, and then the first one if it is present.

@@ -62,5 +62,39 @@ func (c *confirmer) confirm(question string) error {
 	return nil
 }
 
+// A loss is what a command would destroy of unread or undelivered messages.
+type loss struct {
+	messages int64
+	err      error // why they cannot be counted
+}
+
+func (l loss) String() string {
+	if l.err != nil {
+		return fmt.Sprintf("unread or undelivered messages may be lost, and cannot be counted (%v)", l.err)
+	}
+	return messageCount(l.messages) + " would be lost unread or undelivered"
+}
+
+func (l loss) isNone() bool { return l.messages == 0 && l.err == nil }
+
+// refusal returns the error of a command that lacks its confirmation.
+func (l loss) refusal() error { return usagef("%s; nothing was changed; add --yes to proceed", l) }
+
+// confirmLoss is confirm for a command that can destroy messages. The question says how many count has found. Without
+// a terminal and without --yes, the command may proceed only if there are none.
+func (c *confirmer) confirmLoss(question string, count func() loss) error {
+	if c.yes {
+		return nil
+	}
+	switch lost := count(); {
+	case lost.isNone():
+		return c.confirm(question)
+	case c.asks():
+		return c.confirm(fmt.Sprintf("Warning: %s. %s", lost, question))
+	default:
+		return lost.refusal()
+	}
+}
+
 // missing reports whether there is neither --yes nor a terminal to ask on. Some commands must not proceed then.
 func (c *confirmer) missing() bool { return !c.yes && !c.asks() }

@@ -301,12 +301,12 @@ func newDLQDrop(s streams) *cobra.Command {
 		if err := f.choose("drop", args); err != nil {
 			return err
 		}
-		if user.asks() {
+		if !user.yes {
 			matching, err := f.do(cmd.Context(), "list")
 			if err != nil {
 				return err
 			}
-			if err := user.confirm(fmt.Sprintf("Permanently drop the selected dead letters (now %s)?", messageCount(messagesIn(matching)))); err != nil {
+			if err := user.confirmLoss("Permanently drop the selected dead letters?", func() loss { return loss{messages: messagesIn(matching)} }); err != nil {
 				return err
 			}
 		}

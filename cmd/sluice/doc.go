@@ -24,8 +24,10 @@
 //
 // # Confirmation
 //
-// Commands with `--yes` ask before they destroy anything if stdin is a terminal. Without a terminal they proceed, except
-// that `upstream discard` and `replica resync` then need `--yes`.
+// Commands with `--yes` ask before they destroy anything if stdin is a terminal. Without a terminal they proceed, unless
+// unread or undelivered messages would be lost, or cannot be counted. They then say how many, change nothing, and exit
+// with 2. That concerns `topic delete`, `group delete`, `group reset`, `dlq drop`, `spool forget`, and `edge forget` of a
+// revoked edge. `upstream discard` and `replica resync` always need a terminal or `--yes`.
 //
 // # Choosing the server
 //

@@ -148,7 +148,8 @@ An edge that is also revoked loses the consumer groups of its downlinks, so noth
 	r, brokers, asJSON, yes := addReachFlags(cmd, s), addWhereFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, ids []string) error {
 		var outcomes []forgottenEdge
-		for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		ids = slices.Compact(slices.Sorted(slices.Values(ids)))
+		for _, id := range ids {
 			if err := cargo.CheckEdge(id); err != nil {
 				return usagef("%q: %v", id, err)
 			}
@@ -158,10 +159,10 @@ An edge that is also revoked loses the consumer groups of its downlinks, so noth
 		if len(outcomes) == 1 {
 			question = fmt.Sprintf("Forget edge %s?", ids[0])
 		}
-		if err := yes.confirm(question); err != nil {
-			return err
-		}
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
+			if err := yes.confirmLoss(question, func() loss { return countUnfetched(ctx, c, brokers, ids) }); err != nil {
+				return err
+			}
 			_, err := eachFleet(ctx, c, brokers, func(broker fleet.Caller) error { return forgetEdges(ctx, broker, outcomes) })
 			if err != nil {
 				return err

@@ -57,7 +57,7 @@ are added later.`,
 				cmd.PrintErrf("Not reached: %v\n", err)
 			}
 			if revocation.Edge != "" && err == nil {
-				if err := retireIfForgotten(ctx, c, revocation.Edge); err != nil {
+				if err := retireIfForgotten(ctx, c, revocation.Edge, yes); err != nil {
 					cmd.PrintErrf("If the edge is retired, run 'sluice edge forget' to end its consumer groups: %v\n", err)
 				}
 			}
@@ -68,7 +68,7 @@ are added later.`,
 }
 
 // retireIfForgotten forgets a revoked edge again if no master lists it, which ends its consumer groups.
-func retireIfForgotten(ctx context.Context, c *client.Client, id string) error {
+func retireIfForgotten(ctx context.Context, c *client.Client, id string, user *confirmer) error {
 	listed := false
 	_, err := eachFleet(ctx, c, &where{}, func(broker fleet.Caller) error {
 		edges, err := broker.ListSome(ctx, []string{id})
@@ -77,6 +77,11 @@ func retireIfForgotten(ctx context.Context, c *client.Client, id string) error {
 	})
 	if listed || err != nil {
 		return err
+	}
+	if !user.yes { // the revocation itself destroys nothing, and must not wait for this
+		if lost := countUnfetched(ctx, c, &where{}, []string{id}); !lost.isNone() {
+			return errors.New(lost.String())
+		}
 	}
 	_, err = eachFleet(ctx, c, &where{}, func(broker fleet.Caller) error {
 		_, err := broker.Forget(ctx, id)

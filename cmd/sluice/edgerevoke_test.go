@@ -41,4 +41,12 @@ func TestGroupOfAnEdgeEndsOnceItIsRevokedAndForgottenInEitherOrder(t *testing.T)
 		}
 		deliver(id)
 	}
+
+	call(t, nil, "edge", "send", "shop-1", "waits", "-c", core).want(t, exitOK)
+	call(t, nil, "edge", "revoke", "shop-1", "-c", core).want(t, exitOK)
+	call(t, nil, "edge", "forget", "shop-1", "-c", core).want(t, exitUsage, "would be lost", "--yes")
+	call(t, nil, "edge", "send", "shop-2", "waits", "-c", core).want(t, exitOK)
+	call(t, nil, "edge", "forget", "shop-2", "-c", core).want(t, exitOK)
+	call(t, nil, "edge", "revoke", "shop-2", "-c", core).want(t, exitOK, "revoked", "would be lost")
+	call(t, nil, "group", "list", "-c", core).want(t, exitOK, "sluice-shop-1-commands", "sluice-shop-2-commands")
 }

@@ -161,7 +161,7 @@ func TestChangesFailForABrokerNameWithoutMaster(t *testing.T) {
 	c := newGroupCluster(t, 1)
 	nodetest.Start(t, nil, t.TempDir(), "roles=broker", "broker.listen=127.0.0.1:0", "broker.namesrv=["+c.namesrv+"]", "broker.name=broker-b", "broker.id=1")
 	c.await("cluster list", "broker-b")
-	for _, line := range []string{"topic create t", "topic update orders --perm r", "edge list", "group create g", "topic delete orders"} {
+	for _, line := range []string{"topic create t", "topic update orders --perm r", "edge list", "group create g", "topic delete orders --yes"} {
 		c.expect(line, exitFailure, "broker-b: no master")
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -22,10 +23,16 @@ as a gap. If you configure an upstream with the same name later, it starts at th
 	}
 	asJSON, user := addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := withStore(args[0], func(*offline.Store) error { return nil }); err != nil { // spool.Open would create one
+		var lost loss
+		err := withStore(args[0], func(store *offline.Store) error { // spool.Open would create one
+			lost.messages, lost.err = countBacklog(store, args[1])
+			return nil
+		})
+		if err != nil {
 			return err
 		}
-		if err := user.confirm(fmt.Sprintf("Forget upstream %s in %s? Its backlog will never be forwarded.", args[1], args[0])); err != nil {
+		question := fmt.Sprintf("Forget upstream %s in %s? Its backlog will never be forwarded.", args[1], args[0])
+		if err := user.confirmLoss(question, func() loss { return lost }); err != nil {
 			return err
 		}
 		if err := detachReplica(args[0], cmd.ErrOrStderr()); err != nil {
@@ -48,4 +55,31 @@ as a gap. If you configure an upstream with the same name later, it starts at th
 		}{upstreamOutcome{args[1], waiting}, forgotten}, "forgot %d positions of %s; %d messages had not been forwarded to it", forgotten, args[1], waiting)
 	}
 	return cmd
+}
+
+// countBacklog returns how many messages of a stopped store wait for an upstream.
+func countBacklog(store *offline.Store, upstream string) (n int64, err error) {
+	if store.Crashed() { // its queues may lack the newest messages
+		return 0, errors.New("the store was not shut down cleanly; run 'sluice spool repair --apply' first")
+	}
+	cursors, err := store.Cursors()
+	if err != nil {
+		return 0, err
+	}
+	queues, err := store.Queues()
+	if err != nil {
+		return 0, err
+	}
+	positions := map[string]int64{}
+	for _, c := range cursors {
+		if c.Name == upstream {
+			positions[offline.QueueName(c.Topic, c.Queue)] = c.Offset
+		}
+	}
+	for _, q := range queues {
+		if offset, ok := positions[q.Name()]; ok {
+			n += max(q.Max()-max(offset, q.Min()), 0)
+		}
+	}
+	return n, nil
 }

@@ -33,7 +33,8 @@ func TestForgottenUpstreamHoldsNothingBack(t *testing.T) {
 			cursor.Advance(at)
 		}
 	})
-	r := call(t, nil, "spool", "forget", dir, "old")
+	call(t, nil, "spool", "forget", dir, "old").want(t, exitUsage, "2 messages would be lost", "--yes")
+	r := call(t, nil, "spool", "forget", dir, "old", "--yes")
 	if r.code != 0 || !strings.Contains(r.out, "forgot 1 positions of old; 2 messages") {
 		t.Fatalf("%+v", r)
 	}

@@ -147,7 +147,8 @@ At Apache's broker, wait 20 s after the last member has stopped: its waiting pul
 			return err
 		}
 		if !*dryRun {
-			if err := confirmPlan(ask, fmt.Sprintf("Delete group %s and all of the above?", args[0]), plan.Removals, renderRemovals); err != nil {
+			question := fmt.Sprintf("Delete group %s and all of the above?", args[0])
+			if err := confirmPlan(ask, question, plan.Unread(), plan.Removals, renderRemovals); err != nil {
 				return err
 			}
 			err = errors.Join(err, plan.Apply(ctx))

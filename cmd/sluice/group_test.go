@@ -175,7 +175,9 @@ func TestGroupLagAndResetOnTwoBrokers(t *testing.T) {
 		t.Errorf("after the reset of one queue: %+v", g)
 	}
 	c.expect("group reset billing --topic orders --to 8", exitFailure, "offset 8 is outside queue 0")
-	if r := decodeOutput[resetReport](c, "group reset billing --to latest"); r.Skipped != 8 || r.Repeated != 0 {
+	c.expect("group reset billing --to latest", exitUsage, "8 messages would be lost", "--yes")
+	c.expect("group delete billing", exitUsage, "8 messages would be lost", "--yes")
+	if r := decodeOutput[resetReport](c, "group reset billing --to latest --yes"); r.Skipped != 8 || r.Repeated != 0 {
 		t.Errorf("reset to the end: %+v", r)
 	}
 	c.expect("group lag billing", exitOK, "Lag: 0,")
@@ -214,7 +216,7 @@ func TestGroupResetAtBrokerThatAsksTheMembers(t *testing.T) {
 	c.expect("group reset billing --to earliest", exitOK, "repeats 3")
 	c.receive(received, 3)
 	c.must(consumer.Close())
-	c.expect("group reset billing --topic orders --to 1", exitOK)
+	c.expect("group reset billing --topic orders --to 1 --yes", exitOK)
 	c.expect("group lag billing", exitOK, "Lag: 2,")
 }
 
@@ -255,7 +257,7 @@ func TestUnreachableBrokerIsNamed(t *testing.T) {
 	c.expect("cluster list", exitFailure, "broker-a 0 master", down+" unreachable", "sluice: broker-z:")
 	c.expect("group create billing", exitFailure, "broker-a: created broker-z: failed", "sluice: broker-z:")
 	c.expect("user list", exitFailure, "broker-z:")
-	c.expect("group reset billing --topic orders --to latest", exitFailure, "Reset 1 of 1", "sluice: broker-z:")
+	c.expect("group reset billing --topic orders --to latest --yes", exitFailure, "Reset 1 of 1", "sluice: broker-z:")
 	c.expect("group lag", exitFailure, "billing orders 0", "sluice: broker-z:")
 	c.expect("group delete billing", exitFailure, "broker-a 1 0 0 - yes", "sluice: broker-z:")
 }

@@ -66,7 +66,7 @@ func testRedelivery(c *groupCluster) {
 	if len(received) > 0 {
 		c.t.Errorf("%d messages were redelivered twice in one run", len(received))
 	}
-	c.expect("group delete billing --discard-dead-letters", exitOK, "%RETRY%billing,%DLQ%billing yes")
+	c.expect("group delete billing --discard-dead-letters --yes", exitOK, "%RETRY%billing,%DLQ%billing yes")
 }
 
 func TestRedeliveryOnTwoBrokers(t *testing.T) {
@@ -86,7 +86,7 @@ func TestRedeliveryAtSidecar(t *testing.T) {
 	testRedelivery(c)
 	c.expect("group create audit", exitOK)
 	c.expect("group reset audit --topic ordres --to earliest", exitFailure, `topic "ordres" does not exist`)
-	c.expect("group reset audit --topic orders --to latest", exitOK, "skips 6")
+	c.expect("group reset audit --topic orders --to latest --yes", exitOK, "skips 6")
 }
 
 func TestRedeliveryFromWriteOnlyTopic(t *testing.T) {
@@ -137,7 +137,7 @@ func TestRedeliveryToPopGroup(t *testing.T) {
 			if groups := decodeOutput[[]groupSummary](c, "group list"); len(groups) != 2 {
 				t.Errorf("the redelivery has made a group: %+v", groups)
 			}
-			c.expect("group delete billing", exitOK, "%RETRY%billing+orders")
+			c.expect("group delete billing --yes", exitOK, "%RETRY%billing+orders")
 		})
 	}
 }

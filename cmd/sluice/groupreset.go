@@ -48,7 +48,8 @@ The group continues with the first message stored since TIME, or at OFFSET in ea
 				return err
 			}
 			if !*dryRun {
-				if err := confirmPlan(ask, fmt.Sprintf("Reset group %s?", request.Group), reportReset(request.Group, plan), renderReset); err != nil {
+				report := reportReset(request.Group, plan)
+				if err := confirmPlan(ask, fmt.Sprintf("Reset group %s?", request.Group), report.Skipped, report, renderReset); err != nil {
 					return err
 				}
 				err = errors.Join(err, plan.Apply(ctx))

@@ -50,7 +50,7 @@ func TestLocateTheLocalServer(t *testing.T) {
 	call(t, nil, "send", "t", "x", "-n", down).want(t, exitFailure, down)
 	call(t, environ, "send", "t", "x", "--data", s.data, "--timeout", "1m").want(t, exitOK, "SEND_OK")
 	call(t, environ, "send", "t", "x", "--data", t.TempDir()).want(t, exitFailure, "no running process")
-	call(t, environ, "topic", "delete", "t", "--data", s.data, "--timeout", "1m").want(t, exitOK, "deleted")
+	call(t, environ, "topic", "delete", "t", "--yes", "--data", s.data, "--timeout", "1m").want(t, exitOK, "deleted")
 }
 
 func TestWhichCommandsChooseAServerImplicitly(t *testing.T) {

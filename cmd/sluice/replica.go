@@ -102,7 +102,7 @@ Without a terminal, --yes is required.`,
 	ctl, asJSON, user := addControlFlags(cmd), addJSONFlag(cmd), addYesFlag(cmd, s)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if user.missing() {
-			return usagef("this permanently discards the slave's store, including messages that the master lacks; check 'sluice replica status', then add --yes")
+			return usagef("this permanently discards the slave's store, including messages that the master lacks, which cannot be counted; check 'sluice replica status', then add --yes")
 		}
 		if err := user.confirm("Permanently discard this slave's store, including messages that the master lacks?"); err != nil {
 			return err

@@ -64,6 +64,7 @@ func TestDestructiveCommandsAskOnATerminal(t *testing.T) {
 	var changes atomic.Int32
 	dir := serveControlIn(t, map[string]func(*http.Request) (any, error){
 		"POST /v1/dlq/list": respondWith([]struct{}{{}, {}}),
+		"GET /v1/upstreams": respondWith(struct{}{}),
 		"POST /":            func(*http.Request) (any, error) { changes.Add(1); return (*struct{})(nil), nil },
 	})
 	null, err := os.Open(os.DevNull)
@@ -72,7 +73,7 @@ func TestDestructiveCommandsAskOnATerminal(t *testing.T) {
 	}
 	defer func() { _ = null.Close() }()
 	for line, inScript := range map[string]int32{
-		"dlq drop --all": 1, "upstream dismiss core": 1, "status dismiss": 1, "replica promote --force": 1, "controller replace c3": 1,
+		"dlq drop --all": 0, "upstream dismiss core": 1, "status dismiss": 1, "replica promote --force": 1, "controller replace c3": 1,
 		"upstream discard core": 0, "replica resync": 0,
 	} {
 		args := append(strings.Fields(line), "--data", dir)
@@ -107,7 +108,7 @@ func TestGroupResetAndDeleteAskOnATerminal(t *testing.T) {
 	}
 	const reset, remove = "group reset billing --to latest", "group delete billing"
 	for _, no := range []string{"n\n", "\n", "\x04"} {
-		typing(no, reset).want(t, exitFailure, "would skip 3", "Reset group billing? [y/N]", "nothing was changed")
+		typing(no, reset).want(t, exitFailure, "would skip 3", "3 messages would be lost", "Reset group billing? [y/N]", "nothing was changed")
 		typing(no, remove).want(t, exitFailure, "DEAD LETTERS", "Delete group billing and all of the above? [y/N]", "nothing was changed")
 	}
 	for _, line := range []string{reset, remove} {

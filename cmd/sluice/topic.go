@@ -102,7 +102,7 @@ This also deletes the messages that the routes of a sidecar or a broker have not
 		warnReordering(ctx, cmd.ErrOrStderr(), c, args[0], plans, "")
 		place := cmp.Or(brokers.broker, brokers.cluster, strings.Join(c.NameServers(), ", "))
 		question := fmt.Sprintf("Delete topic %s and all its messages at %s? That includes those that its routes have not forwarded.", args[0], place)
-		if err := user.confirm(question); err != nil {
+		if err := user.confirmLoss(question, func() loss { return brokers.countUnread(ctx, c, args[0]) }); err != nil {
 			return err
 		}
 		deleted, err := deleteTopic(ctx, c, brokers, args[0])

@@ -132,7 +132,8 @@ func TestTopicDeleteAtASidecar(t *testing.T) {
 	s := startSidecar(t)
 	s.line("send t x").want(t, exitOK, "SEND_OK")
 	s.line("topic describe t --json").want(t, exitOK, `"messages": 1`)
-	s.line("topic delete t --json").want(t, exitOK, `"address": "`+s.addr)
+	s.line("topic delete t").want(t, exitUsage, "1 message would be lost", "--yes")
+	s.line("topic delete t --json --yes").want(t, exitOK, `"address": "`+s.addr)
 	if r := s.line("topic list --json"); r.out != "[]\n" {
 		t.Errorf("%+v", r)
 	}

@@ -20,7 +20,7 @@ func TestChangingTheWriteQueuesOfAFIFOTopicWarnsOfItsBacklog(t *testing.T) {
 			t.Errorf("sluice %s: exit %d and %q, want the warning %q", line, r.code, r.err, warning)
 		}
 	}
-	reset := func(group, to string) { c.expect("group reset "+group+" --topic orders --to "+to, exitOK) }
+	reset := func(group, to string) { c.expect("group reset "+group+" --topic orders --yes --to "+to, exitOK) }
 
 	check("topic create empty --type fifo", "")
 	check("topic update empty --queues 9", "")

@@ -6,10 +6,12 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/clusteradmin"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -33,6 +35,51 @@ func warnUnread(ctx context.Context, w io.Writer, c *client.Client, brokers *whe
 		}
 		_, _ = fmt.Fprintf(w, "sluice: warning: group %s has not read %d messages of %s\n", printable(group), unread[group], topic)
 	}
+}
+
+// countUnread returns what the deletion of a topic would destroy at the brokers.
+func (w *where) countUnread(ctx context.Context, c *client.Client, topic string) (lost loss) {
+	lost.err = w.each(ctx, c, func(addr string) error {
+		n, err := brokerTopic{c, addr, topic}.countUnread(ctx)
+		if err != nil {
+			return fmt.Errorf("%s: %w", addr, err)
+		}
+		lost.messages += n
+		return nil
+	})
+	return lost
+}
+
+// countUnread asks the broker, because only it knows what its routes have forwarded. Apache's has no routes.
+func (t brokerTopic) countUnread(ctx context.Context) (int64, error) {
+	req := protocol.NewRequest(protocol.GetTopicStatsInfo, &protocol.TopicRequest{Topic: t.name}, nil)
+	req.AddField(protocol.FieldUnread, "true")
+	resp, err := t.c.CallOK(ctx, t.addr, req)
+	if errcode.Is(err, protocol.TopicNotExist) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	if count, ok := resp.Fields.Get(protocol.FieldUnread); ok {
+		return strconv.ParseInt(string(count), 10, 64)
+	}
+
+	var stats protocol.TopicStatsTable
+	if err := protocol.Unmarshal(resp.Body, &stats); err != nil {
+		return 0, err
+	}
+	var stored int64
+	for _, q := range stats.OffsetTable {
+		stored += q.MaxOffset - q.MinOffset
+	}
+	var info protocol.KVTable
+	if err := t.fetch(ctx, protocol.GetBrokerRuntimeInfo, nil, &info); err != nil {
+		return 0, err
+	}
+	if stored > 0 && strings.HasPrefix(info.Table["brokerVersionDesc"], "sluice") {
+		return 0, fmt.Errorf("it stores %s, and its version does not say how many it has forwarded", messageCount(stored))
+	}
+	return t.unread(ctx, 0, int32(len(stats.OffsetTable)))
 }
 
 // warnReordering warns if plans, which are not saved yet, change the write queues of a FIFO topic that has unread

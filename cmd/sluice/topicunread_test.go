@@ -37,3 +37,15 @@ func TestTopicDeleteFindsUnreadMessagesAtABrokerGivenByName(t *testing.T) {
 		t.Errorf("the warnings are %q, want %q", r.err, want)
 	}
 }
+
+func TestTopicDeleteWithoutATerminalKeepsUnreadMessages(t *testing.T) {
+	fixture.Slow(t)
+	c := newGroupCluster(t, 1)
+	c.send(3)
+	c.expect("topic delete orders", exitUsage, "3 messages would be lost", "--yes")
+	c.expect("consume orders -g behind --from first --count 1", exitOK)
+	c.expect("consume orders -g done --from first --count 3", exitOK)
+	c.expect("topic delete orders", exitUsage, "2 messages would be lost")
+	c.expect("consume orders -g behind --count 2", exitOK)
+	c.expect("topic delete orders", exitOK, "deleted")
+}

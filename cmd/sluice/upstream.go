@@ -15,6 +15,8 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/lanes"
 )
 
@@ -200,14 +202,15 @@ Without a terminal, --yes is required.`,
 	user := addYesFlag(cmd, s)
 	orphans := cmd.Flags().Bool("orphans", false, "only topics that are no longer forwarded to this upstream")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if user.missing() {
-			return usagef("this drops messages permanently; check the backlog with 'sluice upstream list', then add --yes")
-		}
 		what := "the backlog and dead letters"
 		if *orphans {
 			what = "the backlog of the topics that are no longer forwarded"
 		}
-		if err := user.confirm(fmt.Sprintf("Upstream %s: permanently drop %s?", args[0], what)); err != nil {
+		count := func() loss { return countDiscarded(cmd.Context(), ctl, args[0], *orphans) }
+		if user.missing() { // even without a backlog, because more can arrive
+			return count().refusal()
+		}
+		if err := user.confirmLoss(fmt.Sprintf("Upstream %s: permanently drop %s?", args[0], what), count); err != nil {
 			return err
 		}
 		n, err := orderLanes(cmd.Context(), ctl, "discard", lanes.Order{Upstream: args[0], OrphansOnly: *orphans})
@@ -217,6 +220,29 @@ Without a terminal, --yes is required.`,
 		return printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n}, "discarded %s that waited for %s", messageCount(n), args[0])
 	}
 	return cmd
+}
+
+// countDiscarded returns what 'upstream discard' would drop now.
+func countDiscarded(ctx context.Context, ctl *controlFlags, upstream string, orphansOnly bool) (lost loss) {
+	var status lanes.Status
+	lost.err = ctl.call(ctx, http.MethodGet, "/v1/upstreams", nil, &status)
+	for _, orphan := range status.Orphans {
+		if orphan.Upstream == upstream {
+			lost.messages += orphan.Backlog
+		}
+	}
+	if orphansOnly || lost.err != nil {
+		return lost
+	}
+	for _, lane := range status.Lanes {
+		if lane.Upstream == upstream && lane.Topic != message.TopicGaps {
+			lost.messages += lane.Backlog
+		}
+	}
+	var letters []deadletters.Letter
+	lost.err = ctl.call(ctx, http.MethodPost, "/v1/dlq/list", deadletters.Selection{Upstream: upstream}, &letters)
+	lost.messages += messagesIn(letters)
+	return lost
 }
 
 // An upstreamOutcome says how many of an upstream's messages a command has affected.

@@ -89,7 +89,7 @@ func TestOperatorCommandsAtApache(t *testing.T) {
 	o.run("group create billing", 0, "created")
 	operateJavaGroup(o)
 	awaitHeldPulls(t, c.brokerAddr(t))
-	o.run("group delete billing", 0, "%RETRY%billing,%DLQ%billing yes")
+	o.run("group delete billing --yes", 0, "%RETRY%billing,%DLQ%billing yes")
 	if out := o.run("group list", 0) + o.run("topic list --system", 0); strings.Contains(out, "bil") {
 		t.Errorf("a deleted or misspelt group exists: %s", out)
 	}
@@ -140,7 +140,7 @@ func changeTopic(o operator) {
 	o.await("group lag audit", "Lag: 4,")
 	o.run("topic update stock --queues 1", 1, "would hide 2 messages", "nothing was changed")
 	o.run("topic update stock --write-queues 1", 0, "2 read and 1 write queues, rw")
-	o.run("group reset audit --to latest", 0, "skips 4")
+	o.run("group reset audit --to latest --yes", 0, "skips 4")
 	o.run("topic update stock --read-queues 1", 0, "1 queues, rw")
 	o.await("route stock", " 1 1 rw")
 }

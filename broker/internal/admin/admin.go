@@ -20,6 +20,12 @@ import (
 
 type messageDeleter = func(ctx context.Context, topic string, remove func() error) error
 
+// An UnreadCounter returns the values of protocol.FieldUnread.
+type UnreadCounter interface {
+	OfTopic(topic string) (int64, error)
+	OfEdge(id string) int64
+}
+
 // Options are the parts of the broker that is administered. A standby leaves those empty that are marked "master only",
 // and must not route the requests that change anything.
 type Options struct {
@@ -38,6 +44,8 @@ type Options struct {
 	// DeleteMessages (master only) accounts for the stored and delayed messages of a topic, and calls remove, which
 	// deletes them from the spool.
 	DeleteMessages messageDeleter
+	// Unread (master only) counts what a deletion would destroy.
+	Unread UnreadCounter
 	// GroupsSynced (may be nil) is closed after the first attempt to fetch the group settings of the other masters.
 	GroupsSynced <-chan struct{}
 
@@ -68,7 +76,7 @@ func New(o Options) Handlers {
 		Topics:        &Topics{topics: s.Topics, deleter: deleter, address: o.Address, log: o.Logger, wrapUpdate: o.UpdateTopics, registrar: o.Registrar},
 		Groups:        &Groups{groups: s.Groups, offsets: s.Offsets, stats: s.Stats, deleter: deleter, synced: o.GroupsSynced},
 		Subscriptions: &Subscriptions{store: s, address: o.Address},
-		Lag:           &Lag{broker: o.Broker, missed: o.Missed, store: s, access: o.Access, address: o.Address, now: o.Now},
+		Lag:           &Lag{broker: o.Broker, unread: o.Unread, missed: o.Missed, store: s, access: o.Access, address: o.Address, now: o.Now},
 		Reset: &Reset{
 			broker: o.Broker, topics: s.Topics, groups: s.Groups, clients: s.Clients, offsets: s.Offsets, spool: s.Spool,
 			pops: s.Pops, live: o.Live, log: o.Logger,

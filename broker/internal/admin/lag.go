@@ -5,12 +5,14 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
@@ -23,6 +25,7 @@ type Lag struct {
 	store   *query.Store
 	access  *access.Control
 	missed  *missed.Table
+	unread  UnreadCounter // nil at a standby
 	address func() string
 	now     func() time.Time
 }
@@ -31,6 +34,9 @@ type Lag struct {
 func (l *Lag) AllOffsets(_ context.Context, _ *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
 	if names, selected := req.Fields.Get(FieldTopics); selected {
 		return protocol.NewJSONResponse(nil, l.subscribers(strings.Fields(string(names))))
+	}
+	if edge, asked := req.Fields.Get(protocol.FieldUnreadOfEdge); asked && l.unread != nil {
+		return unreadResponse(l.unread.OfEdge(string(edge))), nil
 	}
 	table, version := l.store.Offsets.Snapshot()
 	unacknowledged := map[string]map[int32]int64{}
@@ -91,7 +97,14 @@ func (l *Lag) subscribers(names []string) Subscribers {
 }
 
 // TopicStats returns the offset range of each queue of a topic, and the topic's send rate (202).
-func (l *Lag) TopicStats(_ context.Context, _ *remoting.Conn, _ *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
+func (l *Lag) TopicStats(_ context.Context, _ *remoting.Conn, req *protocol.Command, h *protocol.TopicRequest) (*protocol.Command, error) {
+	if _, asked := req.Fields.Get(protocol.FieldUnread); asked && l.unread != nil {
+		n, err := l.unread.OfTopic(h.Topic)
+		if err != nil {
+			return nil, err
+		}
+		return unreadResponse(n), nil
+	}
 	topic, err := l.store.Topic(h.Topic)
 	if err != nil {
 		return nil, err
@@ -101,6 +114,12 @@ func (l *Lag) TopicStats(_ context.Context, _ *remoting.Conn, _ *protocol.Comman
 		table.OffsetTable[l.queue(topic, int32(id))] = offsets
 	}
 	return protocol.NewJSONResponse(nil, table)
+}
+
+func unreadResponse(messages int64) *protocol.Command {
+	resp := handler.Success()
+	resp.AddField(protocol.FieldUnread, strconv.FormatInt(messages, 10))
+	return resp
 }
 
 func (l *Lag) queue(topic *topics.Topic, id int32) protocol.MessageQueue {

@@ -25,6 +25,7 @@ type Removal struct {
 	Deleted     bool     `json:"deleted"`
 
 	server server
+	unread int64 // messages that the group has not consumed or acknowledged, with its retries
 }
 
 // A Deletion is the planned deletion of a group.
@@ -76,11 +77,20 @@ func (b *snapshot) planRemoval(ctx context.Context, group string, discard bool) 
 		}
 	}
 	for _, q := range g.Queues {
+		r.unread += q.Lag + q.Unacknowledged
 		if q.Retry && slices.Contains(r.Topics, q.Topic) {
 			r.Retries += q.Lag
 		}
 	}
 	return r, nil
+}
+
+// Unread returns how many messages the group would never get, with its retries and dead letters.
+func (d *Deletion) Unread() (n int64) {
+	for _, r := range d.Removals {
+		n += r.unread + r.DeadLetters
+	}
+	return n
 }
 
 // Apply deletes the group, and marks the removals that succeeded. It can be repeated after a failure.
