@@ -50,7 +50,7 @@ var lookupCodes = []protocol.RequestCode{protocol.GetRouteInfoByTopic, protocol.
 func NewRelay(o Options) (*remoting.Server, error) {
 	o.setDefaults()
 	return remoting.NewServer(
-		remoting.ServerOptions{Listeners: o.Listeners, TLS: o.TLS, TLSOnly: o.TLSOnly, Budget: o.Budget, Logger: o.Logger},
+		remoting.ServerOptions{Listeners: o.Listeners, TLS: o.TLS, TLSOnly: o.TLSOnly, OtherHosts: o.OtherHosts, Budget: o.Budget, Logger: o.Logger},
 		relayRoutes(&o, slices.Concat(Codes(), lookupCodes)))
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -116,6 +117,8 @@ type Options struct {
 
 	TLS     *tls.Config // nil: plain only
 	TLSOnly bool        // see remoting.ServerOptions
+	// OtherHosts (may be nil) judges the requests of clients on other hosts.
+	OtherHosts *otherhosts.Rule
 	// Access decides who may do what, and may be shared with other roles. Nil opens a table of
 	// users under Dir, with the default settings.
 	Access *access.Control

@@ -114,6 +114,8 @@ type Admin struct {
 	AllowedHosts []string `koanf:"allowed_hosts"`
 	// With a certificate, the port serves HTTPS only.
 	TLS TLS `koanf:"tls"`
+	// Also serve the status to other hosts although the listener has no login. Probes and metrics need no key.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 }
 
 // A Login is a name with a password, which RocketMQ calls access key and secret key.
@@ -132,14 +134,14 @@ type TLS struct {
 	Cert string `koanf:"cert" format:"path"`
 	// PEM private key of `cert`.
 	Key string `koanf:"key" format:"path"`
-	// Reject plain text, also on a RocketMQ port.
+	// Reject plain text, also on a RocketMQ port. Without `cert`, a core's port uses `gateway.authority`, and still accepts plain text from its own host.
 	Required bool `koanf:"required" default:"false"`
 	// PEM file of authorities. Clients need a certificate from one of them. Implies `required`.
 	ClientCA string `koanf:"client_ca" format:"path"`
 }
 
 // RejectsPlainText reports whether a RocketMQ port with these settings accepts TLS only. Other ports do with any certificate.
-func (t TLS) RejectsPlainText() bool { return t.Required || t.ClientCA != "" }
+func (t TLS) RejectsPlainText() bool { return t.Cert != "" && (t.Required || t.ClientCA != "") }
 
 // ClientTLS says how a connection to an upstream is secured.
 type ClientTLS struct {
@@ -193,6 +195,8 @@ type Namesrv struct {
 	BrokerTimeout Duration `koanf:"broker_timeout" default:"2m"`
 	// Unless TLS is required, plain connections share the port.
 	TLS TLS `koanf:"tls"`
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 }
 
 // Broker is the broker role.
@@ -248,6 +252,8 @@ type Broker struct {
 	StoreReplies bool `koanf:"store_replies" default:"true" conf:"storeReplyMessageEnable"`
 	// Unless TLS is required, plain connections share the port.
 	TLS TLS `koanf:"tls"`
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 
 	// Status checks for transactions that producers leave open.
 	Transactions Transactions `koanf:"transactions"`
@@ -358,8 +364,10 @@ type RocketMQDoor struct {
 	Unix UnixSocket `koanf:"unix"`
 	// Rate limits. 0 means no limit.
 	Limits Limits `koanf:"limits" reload:"live" overlay:"true"`
-	// Users that may connect. An empty list allows everyone.
+	// Users that may connect. An empty list allows everyone on this host.
 	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 }
 
 // HTTPDoor takes messages over HTTP and serves health and metrics.
@@ -384,8 +392,10 @@ type HTTPDoor struct {
 	Unix UnixSocket `koanf:"unix"`
 	// Rate limits. 0 means no limit.
 	Limits Limits `koanf:"limits" reload:"live" overlay:"true"`
-	// Users that may connect. An empty list allows everyone.
+	// Users that may connect. An empty list allows everyone on this host.
 	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 }
 
 // An Upstream is a place that lanes forward to. Keys tagged with a kind belong to that kind

@@ -27,6 +27,8 @@ type Controller struct {
 	Timeout Duration `koanf:"timeout" default:"3s"`
 	// Certificate of `listen`. Unless TLS is required, plain connections share the port.
 	TLS TLS `koanf:"tls"`
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 }
 
 // A ControllerPeer is one entry of controller.peers.

@@ -25,7 +25,11 @@ func (k *checker) controller() {
 		k.listen("controller.listen", c.Listen)
 		k.advertise("controller", c.AdminAddress(c.Listen), c.Advertise)
 	}
-	k.tls("controller.tls", c.TLS)
+	if k.c.UsesAuthority() {
+		k.coreTLS("controller.tls", c.TLS)
+	} else {
+		k.tls("controller.tls", c.TLS)
+	}
 	if c.Timeout < minControllerTimeout {
 		k.failf("controller.timeout", "want at least %s, have %s: replicas report every 500ms, and a late report must not count as a failure",
 			minControllerTimeout, c.Timeout)

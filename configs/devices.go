@@ -39,10 +39,12 @@ type MQTTDoor struct {
 	SessionExpiry Duration `koanf:"session_expiry" default:"0s"`
 	// Rate limits. 0 means no limit.
 	Limits Limits `koanf:"limits" reload:"live" overlay:"true"`
-	// Users that may connect. An empty list allows everyone, unless there is a `password_file`.
+	// Users that may connect. An empty list allows everyone on this host, unless there is a `password_file`.
 	Users []DoorUser `koanf:"users" reload:"live" explicit:"write [] to allow everyone"`
 	// A password file of mosquitto, with further users that may connect.
 	PasswordFile string `koanf:"password_file" format:"path" file:"true" reload:"live" explicit:"give it an empty value to do without it"`
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 }
 
 // An MQTTRoute stores the MQTT topics that match its filter in a local topic.

@@ -106,6 +106,7 @@
 //   - Unsupported features, such as `enableControllerMode` and DLedger, are errors. Properties that do not apply, such as
 //     thread pool sizes, are ignored and listed. `deleteWhen` has no effect: expired files are deleted at any hour.
 //   - As at Apache's broker, age and a full disk delete unread messages. `--set broker.store.delete_unread=false` keeps them.
+//   - As at Apache's broker, other hosts need no login unless authentication is enabled: every key `anonymous` defaults to true.
 //   - YAML keys and other formats are errors. So is a file without a recognizable property; add `brokerName`.
 //
 // These properties set the keys of `broker.replication`:

@@ -15,7 +15,9 @@ type Gateway struct {
 	Listen string `koanf:"listen"`
 	// With a certificate, the port serves `wss://` and `tls://`. Without, it serves `ws://`, for a reverse proxy that ends TLS.
 	TLS TLS `koanf:"tls"`
-	// File with the certificate authority and its key, from `sluice init`. It lets edges join, and replaces a missing `tls` of the gateway, the name server and the broker.
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
+	// File with the certificate authority and its key, from `sluice init`. It lets edges join, and replaces a missing `tls` of the gateway, the name server and the broker. The hosts of a core then use TLS among themselves, so each needs the file.
 	Authority string `koanf:"authority" format:"path"`
 	// Addresses at which edges reach the gateways, as a list or separated by commas. Tokens carry them.
 	Advertise string `koanf:"advertise" join:","`

@@ -8,6 +8,8 @@ type GRPC struct {
 	// Listen address, by convention with port 8081. Empty disables the listener. Without a configuration file, `sluice run`
 	// uses 127.0.0.1:8081 if that is free. The `tls` and users of the role's RocketMQ listener apply.
 	Listen string `koanf:"listen"`
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 }
 
 // GRPCRole returns the role that gRPC clients reach, or "" if the process has none for them. A sidecar comes before
@@ -25,6 +27,14 @@ func (c *Config) GRPCRole() string {
 		return RoleBroker
 	}
 	return ""
+}
+
+// grpcSection returns the section of the RocketMQ listener whose tls and users apply to gRPC clients.
+func (c *Config) grpcSection() string {
+	if c.GRPCRole() == RoleSidecar {
+		return inputsKey + ".rocketmq"
+	}
+	return RoleBroker
 }
 
 func (k *checker) grpc() {

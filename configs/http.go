@@ -9,6 +9,8 @@ type HTTP struct {
 	// With a certificate, the port serves HTTPS only. Without one, a port beyond loopback uses `broker.tls`, or else a
 	// certificate from `gateway.authority`.
 	TLS TLS `koanf:"tls"`
+	// Serve other hosts although the listener has no login. See docs/secure.md#other-hosts.
+	Anonymous bool `koanf:"anonymous" reload:"live"`
 }
 
 // InheritsTLS reports whether the listener is secured as the broker's is.

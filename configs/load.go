@@ -154,6 +154,9 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	if b.ha != nil {
 		c.completeBrokerConf(b.ha)
 	}
+	if isBrokerConf(l.File) {
+		c.serveAnonymous()
+	}
 	if err := c.applyCluster(l.machine, l.Outside); err != nil {
 		return nil, err
 	}

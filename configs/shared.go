@@ -14,9 +14,9 @@ import (
 
 // hostKeys are the keys below a role or access that may differ between replicas, with all keys below them.
 var hostKeys = []string{
-	"listen", "advertise", "id", "namesrv", "vip_channel", "tls", "flush_interval", "flush_window", "store.dir", "store.segment",
+	"listen", "advertise", "id", "namesrv", "vip_channel", "tls", "anonymous", "flush_interval", "flush_window", "store.dir", "store.segment",
 	"inputs.*.listen", "inputs.*.advertise", "inputs.*.vip_channel", "inputs.*.tls", "inputs.*.unix", "inputs.*.udp", "inputs.*.tcp",
-	"inputs.*.allowed_hosts", "inputs.tail", "upstreams.*.tls.ca", "upstreams.*.tls.cert", "upstreams.*.tls.key",
+	"inputs.*.anonymous", "inputs.*.allowed_hosts", "inputs.tail", "upstreams.*.tls.ca", "upstreams.*.tls.cert", "upstreams.*.tls.key",
 	"replication.role", "replication.group", "replication.id", "replication.listen", "replication.advertise", "replication.master",
 	"replication.protocol", "replication.classic_allow", "replication.controllers",
 	"replication.ack", // a slave's broker.conf cannot set it

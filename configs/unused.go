@@ -69,6 +69,8 @@ func (c *Config) usedElsewhere(key string) bool {
 	switch key {
 	case "broker.namesrv", "broker.cluster":
 		return c.Gateway.Listen != ""
+	case "namesrv.tls.required", "broker.tls.required": // the hosts of a core share the file of sluice init
+		return c.UsesAuthority()
 	case "controller.peers":
 		_, r, _ := c.Replicated()
 		return r.Role == ReplicationAuto

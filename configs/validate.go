@@ -117,7 +117,7 @@ func (k *checker) namesrv() {
 	n := &k.c.Namesrv
 	k.listen("namesrv.listen", n.Listen)
 	k.positive("namesrv.broker_timeout", n.BrokerTimeout)
-	k.tls("namesrv.tls", n.TLS)
+	k.coreTLS("namesrv.tls", n.TLS)
 }
 
 func (k *checker) broker() {
@@ -137,7 +137,7 @@ func (k *checker) broker() {
 		k.failf("broker.delay_levels", "%s", err)
 	}
 	k.positive("broker.max_delay", b.MaxDelay)
-	k.tls("broker.tls", b.TLS)
+	k.coreTLS("broker.tls", b.TLS)
 	k.positive("broker.transactions.timeout", b.Transactions.Timeout)
 	k.positive("broker.transactions.check_interval", b.Transactions.CheckInterval)
 }
@@ -274,6 +274,16 @@ func (k *checker) tls(key string, t TLS) {
 		k.failf(key, "want both cert and key, or neither")
 	} else if t.Cert == "" && t.RejectsPlainText() {
 		k.failf(key, "required and client_ca need cert and key")
+	}
+}
+
+// coreTLS is tls for a RocketMQ port of a core, whose certificate can come from the authority.
+func (k *checker) coreTLS(key string, t TLS) {
+	switch {
+	case t != (TLS{Required: true}):
+		k.tls(key, t)
+	case k.c.Gateway.Authority == "":
+		k.failf(key, "required needs cert and key, or gateway.authority")
 	}
 }
 

@@ -15,6 +15,9 @@ type UserInfo struct {
 // FieldOldPasswords is in the response to AuthGetUser if the server knows UserInfo.OldPassword.
 const FieldOldPasswords = "sluiceOldPasswords"
 
+// FieldNoPasswords in AuthGetUser or AuthListUser asks for a response without passwords, which a super user would get otherwise.
+const FieldNoPasswords = "sluiceNoPasswords"
+
 // ACLInfo is what one subject may do and may not, as the requests 3006 to 3010 have it.
 type ACLInfo struct {
 	Policies []PolicyInfo `json:"policies,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/net/rawsocket"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
@@ -41,6 +42,7 @@ type Conn struct {
 	login  *prelogin.Entry
 	resume func() // continues a suspended reader; nil unless raw is a resumer
 
+	hostRule   *otherhosts.Rule                               // nil unless the client is on another host
 	onRejected func(*protocol.Command, protocol.ResponseCode) // may be nil
 	calls      callTable
 	out        outbox

@@ -45,6 +45,7 @@ func (c *Conn) handleRequest(req *protocol.Command, size int) {
 func (c *Conn) serve(rt *route, req *protocol.Command, size int) {
 	defer c.request.release()
 	switch {
+	case c.hostRule != nil && !c.servesOtherHost(req):
 	case !c.leaseRequest(rt, req, size):
 	case c.guard != nil && !c.admitted(c.guard, req):
 	case c.second != nil && !c.admitted(c.second, req):
@@ -57,6 +58,19 @@ func (c *Conn) serve(rt *route, req *protocol.Command, size int) {
 	default:
 		c.spawn(rt, req)
 	}
+}
+
+// servesOtherHost asks the rule for other hosts, and answers when it refuses.
+func (c *Conn) servesOtherHost(req *protocol.Command) bool {
+	encrypted := c.nc != c.raw
+	err := c.hostRule.Check(encrypted)
+	if err == nil {
+		return true
+	}
+	c.ep.warn.Warn("request refused", "code", req.RequestCode(), "from", c.remote.Addr(), "reason", err.Remark)
+	c.Observe(req, err)
+	c.refuseWith(req, err)
+	return false
 }
 
 // admitted asks a guard, and answers when it refuses. A panic is a refusal.

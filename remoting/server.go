@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/internal/sched/wake"
@@ -35,6 +36,8 @@ type ServerOptions struct {
 	// TLSOnly refuses plain text, except on unix sockets and on connections that have a method Relayed.
 	TLS     *tls.Config
 	TLSOnly bool
+	// OtherHosts (may be nil) judges the requests of clients on other hosts, with the same exceptions.
+	OtherHosts *otherhosts.Rule
 
 	Network sockets.Network // binds Listen; nil: the operating system's
 
@@ -232,6 +235,9 @@ func (s *Server) admit(nc net.Conn, loggedIn bool) *Conn {
 	c := newConn(s.ep, nc)
 	c.onRejected, c.login = s.o.OnRejected, login
 	login.OnEvict(c.Close)
+	if otherhosts.IsRemote(nc) && !exemptFromTLS(nc) {
+		c.hostRule = s.o.OtherHosts
+	}
 	if s.o.Guard != nil {
 		c.guard = s.o.Guard(c)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/apps/session"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/internal/text/redact"
@@ -76,6 +77,8 @@ type RocketMQDoor struct {
 	Advertise string      // address given to clients; default the one listened on
 	TLS       *tls.Config // nil: plain only
 	TLSOnly   bool        // rejects plain text, except on Unix
+	// OtherHosts (may be nil) judges the requests of clients on other hosts.
+	OtherHosts *otherhosts.Rule
 	// VIPListen is a further address that is served like Listen: the one two ports below, where Java
 	// clients before 4.5 send. If it cannot be bound, that is only logged.
 	VIPListen string
@@ -182,7 +185,8 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	queues := &s.topics.counts
 	engine, err := broker.New(broker.Options{
 		Listeners: s.listeners.ofEngine(), Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),
-		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, TLSOnly: o.RocketMQ.TLSOnly, Cluster: o.Cluster, Name: o.Name, FS: o.FS,
+		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, TLSOnly: o.RocketMQ.TLSOnly, OtherHosts: o.RocketMQ.OtherHosts,
+		Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage, Deduplicate: o.Deduplicate,
 		Screen: s.engineScreen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, RequestQueue: s.topics.requestQueue, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),

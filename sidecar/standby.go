@@ -132,7 +132,8 @@ func (s *Standby) RelayInput(ctx context.Context, dialMaster func(context.Contex
 	}
 	l.openVIP(&s.o)
 	relay, err := broker.NewRelay(broker.Options{
-		Listeners: l.rocket, TLS: s.o.RocketMQ.TLS, TLSOnly: s.o.RocketMQ.TLSOnly, Budget: s.o.Budget, Logger: s.o.Logger,
+		Listeners: l.rocket, TLS: s.o.RocketMQ.TLS, TLSOnly: s.o.RocketMQ.TLSOnly, OtherHosts: s.o.RocketMQ.OtherHosts,
+		Budget: s.o.Budget, Logger: s.o.Logger,
 		Replication: &broker.Replication{DialMaster: dialMaster},
 	})
 	if err != nil {

@@ -281,6 +281,9 @@ func (s *Settings) servesUnsigned(conn *remoting.Conn) bool {
 // maySeeKeys is asSuper for who wants to know secret keys. Where other hosts are served
 // unsigned, nobody has looked whether theirs fits, and keys may open other servers, too.
 func (c *Control) maySeeKeys(conn *remoting.Conn, req *protocol.Command) bool {
+	if _, declined := req.Fields.Get(protocol.FieldNoPasswords); declined {
+		return false
+	}
 	if now := c.now.Load(); !now.Authentication && now.UnsignedRemoteOperators {
 		return fromOwnAccount(conn)
 	}

@@ -68,6 +68,7 @@ func newConfigCheck(s streams) *cobra.Command {
 		Short: "Check a configuration file, and whether it would work on this host",
 		Long: `Load a configuration file as 'sluice run' would, with this command's SLUICE_* variables and --set flags,
 and report each error with its location. You can also name the file with -c or $` + configs.FileVariable + `.
+A listener beyond loopback that has neither a login nor the key anonymous is an error too, although the process would start.
 
 Then look for obstacles on this host: secrets, certificates and credentials that cannot be loaded, directories that
 cannot be written, addresses that cannot be bound, and a memory limit that is too low. These are warnings, because the
@@ -94,7 +95,7 @@ Other notes never fail it. The command opens no store and changes nothing.`,
 			l.File = args[0]
 		}
 		report, err := checkConfig(cmd.Context(), l)
-		if *strict && report.reservation() != "" {
+		if *strict && report.OK && report.reservation() != "" {
 			report.OK, err = false, usagef("%s %s", l.File, report.reservation())
 		}
 		if *asJSON {
@@ -151,18 +152,23 @@ func isRunning(ctx context.Context, data string) bool {
 }
 
 func checkConfig(ctx context.Context, l configs.Loader) (configReport, error) {
+	r := configReport{File: l.File}
 	c, err := l.Load()
 	if err == nil {
 		obstacles := configProblems(node.Check(c, isRunning(ctx, c.Data)))
 		overlaid, unfit := agent.Overlaid(l, c, node.StoreDir(c, configs.RoleSidecar))
 		conflicts, _ := errors.AsType[configs.Problems](unfit)
 		obstacles = append(obstacles, configProblems(conflicts)...)
-		return configReport{
-			File: l.File, OK: true, Roles: c.Roles, Notes: overlaid.Notes(), Obstacles: obstacles, Mistakes: configProblems(overlaid.Mistakes()),
-		}, nil
+		r = configReport{File: l.File, Roles: c.Roles, Notes: overlaid.Notes(), Obstacles: obstacles, Mistakes: configProblems(overlaid.Mistakes())}
+		closed := c.ClosedListeners()
+		if len(closed) == 0 {
+			r.OK = true
+			return r, nil
+		}
+		err = closed
 	}
 	problems, _ := errors.AsType[configs.Problems](err)
-	r := configReport{File: l.File, Problems: configProblems(problems)}
+	r.Problems = configProblems(problems)
 	if len(problems) == 0 {
 		r.Problems = []configProblem{{Origin: l.File, Text: err.Error()}}
 	} else if len(problems) > 1 {

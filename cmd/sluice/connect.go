@@ -41,6 +41,9 @@ type reach struct {
 	// servers says what the command expects at the addresses that it has found by itself, such as "the core".
 	servers map[string]string
 
+	// guardsPassword says that the command sends a password, so a connection to another host must have TLS.
+	guardsPassword bool
+
 	// onWarning, if set, makes the client log warnings without --verbose, and receives the error of each.
 	onWarning func(error)
 }
@@ -189,6 +192,9 @@ func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
 	} else if network == nil {
 		network = contact.TLS.Network(nil)
 	}
+	if r.guardsPassword {
+		network = confidentialNetwork{sockets.OrSystem(network)}
+	}
 	r.signs = credentials.AccessKey != ""
 	r.noteServers(contact)
 	log := r.logger(cmd)
@@ -225,7 +231,7 @@ func (r *reach) logger(cmd *cobra.Command) *slog.Logger {
 // explain adds the likely remedy to a connection error.
 func (r *reach) explain(err error, addresses []string) error {
 	switch {
-	case r.established:
+	case r.established, errcode.ReasonOf(err) == errcode.OtherHost, errors.Is(err, errPlainPassword):
 	case !r.signs && r.local.process != nil && errcode.Is(err, protocol.NoPermission):
 		const advice = "give -c with the server's configuration or a credentials file, or --access-key and --secret-key-file"
 		if errcode.ReasonOf(err) == errcode.LoginRejected && !r.verbose {

@@ -22,8 +22,8 @@ func newInit(s streams) *cobra.Command {
 		Use:   "init --address HOST:PORT",
 		Short: "Set up a secured core that edges can join",
 		Long: `Write the configuration of a core, and beside it a certificate authority and the administrator's password.
-The core accepts only signed requests, and edges reach it through its gateway. No file is overwritten,
-except the package's configuration if it was never changed or run.
+The core accepts only signed requests, and from other hosts only with TLS. Edges reach it through its gateway.
+No file is overwritten, except the package's configuration if it was never changed or run.
 
 If the first --address is this host's, the name server (9876) and the broker (10911) accept applications on other hosts.
 Otherwise, as behind NAT, they stay on loopback unless --applications names an address of this host.
@@ -128,6 +128,10 @@ gateway:
   listen: %s
   advertise: %s
   authority: %s
+
+# Other hosts must use TLS. The certificates come from the authority.
+namesrv.tls.required: true
+broker.tls.required: true
 
 %s
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/text/textfile"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -134,6 +135,24 @@ func (n tlsNetwork) Dial(ctx context.Context, address string) (net.Conn, error) 
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, handshakeError{err}
+	}
+	return conn, nil
+}
+
+var errPlainPassword = errors.New("the password would reach another host in plain text; use TLS, with --tls-ca or with -c at a core, or give --" + plainPasswordFlag)
+
+// A confidentialNetwork refuses a connection to another host unless it has TLS.
+type confidentialNetwork struct{ sockets.Network }
+
+func (n confidentialNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
+	conn, err := n.Network.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	_, encrypted := conn.(interface{ ConnectionState() tls.ConnectionState })
+	if !encrypted && otherhosts.IsRemote(conn) {
+		_ = conn.Close()
+		return nil, errPlainPassword
 	}
 	return conn, nil
 }

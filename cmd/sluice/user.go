@@ -59,12 +59,14 @@ When all clients have it, set it again without that flag.`,
 	cmd.Flags().BoolVar(&settings.KeepOldPassword, "keep-old-password", false, "also accept the present password, until the next change")
 	cmd.Flags().BoolVar(&settings.Super.Value, "super", false, "allow the user everything; --super=false ends that")
 	cmd.Flags().BoolVar(&settings.Enabled.Value, "enabled", false, "accept the user's requests; --enabled=false rejects them")
+	plain := addPlainPasswordFlag(cmd)
 	cmd.MarkFlagsOneRequired("password-file", "super", "enabled")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if settings.KeepOldPassword && !cmd.Flags().Changed("password-file") {
 			return usagef("--keep-old-password needs --password-file")
 		}
 		settings.Super.Present, settings.Enabled.Present = cmd.Flags().Changed("super"), cmd.Flags().Changed("enabled")
+		scope.reach.guardsPassword = cmd.Flags().Changed("password-file") && !*plain
 		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
 			err := a.CheckUser(ctx, args[0])
 			if err == nil && !settings.Enabled.Or(true) {

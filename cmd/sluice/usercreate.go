@@ -32,6 +32,7 @@ CA certificate. Commands take that file with -c. Repeat the command to update th
 	consume := cmd.Flags().StringSlice("consume", nil, "allow consuming these `TOPICS`; a name may end in *")
 	groups := cmd.Flags().StringSlice("group", nil, "allow these consumer `GROUPS`; default with --consume: the user's name")
 	out := cmd.Flags().String("out", "", "write a credentials `FILE`; implies --with-namesrv")
+	plain := addPlainPasswordFlag(cmd)
 	cmd.MarkFlagsMutuallyExclusive("out", "server")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		user, settings := args[0], clusteradmin.UserSettings{Super: protocol.Some(*super)}
@@ -43,6 +44,7 @@ CA certificate. Commands take that file with -c. Repeat the command to update th
 				return err
 			}
 		}
+		scope.reach.guardsPassword = !*plain
 		scope.selection.NameServers = scope.selection.NameServers || *out != ""
 		return scope.run(func(ctx context.Context, a *clusteradmin.Admin) error {
 			if len(*send)+len(*consume) > 0 {

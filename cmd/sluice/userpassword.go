@@ -19,6 +19,13 @@ import (
 
 const maxPasswordBytes = 1024
 
+const plainPasswordFlag = "plain-text-password"
+
+// addPlainPasswordFlag adds the flag of a command that can send a password.
+func addPlainPasswordFlag(cmd *cobra.Command) (allowed *bool) {
+	return cmd.Flags().Bool(plainPasswordFlag, false, "send the password to other hosts even without TLS")
+}
+
 // readPassword reads a new password from a file. For "-" it prompts on a terminal, or else reads stdin.
 func readPassword(cmd *cobra.Command, s streams, file string) (password string, err error) {
 	tty, isFile := s.in.(*os.File)

@@ -5,11 +5,17 @@ data: /var/lib/sluice
 # Metrics, probes and the console. See docs/operate.md.
 admin: {listen: 0.0.0.0:9882}
 
-# The same file on both hosts: openssl rand -hex 32 > peer.key
-access: {peer_secret_file: /etc/sluice/peer.key}
+# Get these files from `sluice init`, and copy them to every server. See docs/secure.md.
+gateway: {authority: /etc/sluice/authority.pem}
+access:
+  authentication: true
+  authorization: true
+  admin: {user: admin, password_file: /etc/sluice/admin.secret}
+  peer_secret_file: /etc/sluice/peer.key    # openssl rand -hex 32
 
 broker:
   listen: 0.0.0.0:10911
+  tls: {required: true}
   advertise: 10.0.0.21:10911
   name: broker-a
   namesrv: [10.0.0.11:9876, 10.0.0.12:9876]

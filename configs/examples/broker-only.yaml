@@ -7,6 +7,7 @@ admin: {listen: 0.0.0.0:9882}
 
 broker:
   listen: 0.0.0.0:10911
+  tls: {required: true}
   advertise: 10.0.0.21:10911
   cluster: DefaultCluster
   name: broker-a
@@ -17,5 +18,9 @@ broker:
   store: {segment: 1GiB, max_bytes: 200GiB, max_age: 72h}
   auto_create_topic: false
 
-# To require credentials, add this on every server. See docs/secure.md.
-# access: {authentication: true, authorization: true, admin: {user: admin, password_file: /etc/sluice/admin.key}}
+# Get these files from `sluice init`, and copy them to every server. See docs/secure.md.
+gateway: {authority: /etc/sluice/authority.pem}
+access:
+  authentication: true
+  authorization: true
+  admin: {user: admin, password_file: /etc/sluice/admin.secret}

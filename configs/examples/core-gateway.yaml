@@ -8,7 +8,7 @@ gateway:
   listen: 0.0.0.0:443
   tls: {cert: /etc/sluice/core.pem, key: /etc/sluice/core.key}
 
-# Without authentication, whoever reaches the port can send and consume.
+# Without authentication, the gateway would serve only this host.
 access:
   authentication: true
   authorization: true

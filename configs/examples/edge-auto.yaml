@@ -14,5 +14,11 @@ data: /var/lib/sluice
 admin: {listen: 127.0.0.1:9880}
 
 sidecar:
+  # The inputs listen on the LAN, so producers need a login.
+  inputs:
+    rocketmq:
+      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
+    http:
+      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
   upstreams:
     core: {namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}

@@ -13,8 +13,12 @@ sidecar:
   # Keep the edge ID, the store, the upstreams and the routes the same on both hosts.
   edge_id: plant-7
   inputs:
-    rocketmq: {listen: 192.168.1.21:9800}
-    http: {listen: 192.168.1.21:9801}
+    rocketmq:
+      listen: 192.168.1.21:9800
+      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
+    http:
+      listen: 192.168.1.21:9801
+      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
   upstreams:
     core: {namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
   replication:

@@ -11,8 +11,12 @@ access: {peer_secret_file: /etc/sluice/peer.key}
 sidecar:
   edge_id: plant-7
   inputs:
-    rocketmq: {listen: 192.168.1.22:9800}
-    http: {listen: 192.168.1.22:9801}
+    rocketmq:
+      listen: 192.168.1.22:9800
+      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
+    http:
+      listen: 192.168.1.22:9801
+      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
   upstreams:
     core: {namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
   replication:

@@ -7,6 +7,11 @@ admin: {listen: 0.0.0.0:9881}
 
 namesrv:
   listen: 0.0.0.0:9876
+  tls: {required: true}
 
-# To require credentials, add this on every server. See docs/secure.md.
-# access: {authentication: true, authorization: true, admin: {user: admin, password_file: /etc/sluice/admin.key}}
+# Get these files from `sluice init`, and copy them to every server. See docs/secure.md.
+gateway: {authority: /etc/sluice/authority.pem}
+access:
+  authentication: true
+  authorization: true
+  admin: {user: admin, password_file: /etc/sluice/admin.secret}

@@ -7,6 +7,7 @@ admin:
   listen: 0.0.0.0:9880
 
 sidecar:
+  # Clients outside the container count as other hosts. An input serves them once it has users, or anonymous: true.
   inputs:
     rocketmq:
       listen: 0.0.0.0:9800

@@ -27,7 +27,11 @@ data:
       authorization: true
       admin: {user: admin, password_file: /etc/sluice-secret/admin.secret}
       peer_secret_file: /etc/sluice-secret/peer.key
+    # Other pods must use TLS. The certificates come from the authority.
+    namesrv:
+      tls: {required: true}
     broker:
+      tls: {required: true}
       # Message IDs hold an IP address, so a name would only be resolved at the start. The brackets are for IPv6.
       advertise: "[${POD_IP}]:10911"
       # Less than the volume, which also holds queues and indexes.

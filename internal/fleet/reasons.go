@@ -98,6 +98,7 @@ var reasons = []Problem{
 	{"backlog-growing", Warning, "Has a backlog that cannot catch up", askEdge},
 	{codeOldBacklog, Warning, "Has an old backlog", "If it does not shrink, check the edge's link and rate limit."},
 	{"input-failing", Warning, "An input fails", askEdge},
+	{"anonymous-refused", Warning, "Refuses other hosts: a listener has neither a login nor the key anonymous", "'sluice status --edge ID' names the listener. Give it users, or set anonymous: true, in the edge's own file."},
 	{"producer-rejected", Warning, "Keeps rejecting a producer", askEdge},
 	{"downlink-offline", Warning, "Receives no commands: a downlink is offline", "Check that the topic exists, and that the edge may receive it."},
 	{"downlink-blocked", Warning, "Receives no commands: its disk or a local stream is full", "Free disk space, consume the commands on the edge, or raise the stream's limit with 'sluice edge apply FILE --edges ID'."},

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
@@ -18,6 +19,7 @@ type Client struct {
 	Addr           netip.AddrPort
 	User, Password string
 	Peer           *sockets.Peer // nil unless it came over a unix socket
+	Remote         bool          // it is on another host
 	// Tries, if not nil, makes a check of the credentials wait while logins from the address keep failing.
 	Tries *throttle.Client
 	// Trusted is for sources that have no credentials: none are asked for, and no rights. The
@@ -27,7 +29,7 @@ type Client struct {
 
 // ClientOf is the client at the other end of a connection, so far without credentials.
 func ClientOf(conn net.Conn) Client {
-	return Client{Addr: sockets.AddrPort(conn.RemoteAddr()), Peer: sockets.PeerOf(conn)}
+	return Client{Addr: sockets.AddrPort(conn.RemoteAddr()), Peer: sockets.PeerOf(conn), Remote: otherhosts.IsRemote(conn)}
 }
 
 // Authenticate says why a client may not use the door at all, or nil.
@@ -38,6 +40,12 @@ func (d *Door) Authenticate(c Client) error {
 	}
 	if c.Trusted {
 		return nil
+	}
+	if c.Remote {
+		const encrypted = true // an input with a certificate accepts nothing else
+		if err := d.deny(r.OtherHosts.Check(encrypted)); err != nil {
+			return err
+		}
 	}
 	if c.User == "" || !d.checksUsers(r) {
 		c.Tries = nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/delivery/httpapi"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/sockets"
 )
@@ -21,10 +22,15 @@ type DoorSettings struct {
 
 	RelayTopic string           // in which the HTTP input stores requests that name no topic; "" rejects them
 	RelayPaths httpapi.PathList // that messages may name for an HTTP upstream
+
+	OtherHosts *otherhosts.Rule // judges each Client.Remote; may be nil
 }
 
 // RelayTopic returns that of the current settings.
 func (d *Door) RelayTopic() string { return d.rules.Load().RelayTopic }
+
+// OtherHosts returns that of the current settings.
+func (d *Door) OtherHosts() *otherhosts.Rule { return d.rules.Load().OtherHosts }
 
 // Limits are the rates of a door. A client is a user whose password was checked, else a user of
 // this host at a unix socket, else an IP address.

@@ -249,7 +249,8 @@ func (d *Door) Run(ctx context.Context) error {
 		hostsKey = "http.allowed_hosts"
 	}
 	server := httpguard.NewServer(requests, httpguard.Options{
-		Handler: http.HandlerFunc(d.serve), Conns: &d.conns, TLS: d.o.TLS, Timeout: patience, OnDenied: d.ingest.CountDenial, Logger: d.o.Logger,
+		Handler: httpguard.ApplyRule(d.ingest.OtherHosts(), http.HandlerFunc(d.serve), d.refuseOtherHost),
+		Conns:   &d.conns, TLS: d.o.TLS, Timeout: patience, OnDenied: d.ingest.CountDenial, Logger: d.o.Logger,
 		OnForeign: d.countForeign, Hosts: httpguard.Hosts{Allowed: d.o.AllowedHosts, Key: hostsKey},
 	})
 	group, ctx := errgroup.WithContext(ctx)

@@ -4,13 +4,14 @@ import (
 	"net/http"
 
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
 // clientOf returns the sender of a request.
 func clientOf(r *http.Request) ingest.Client {
 	v := httpguard.VisitorOf(r)
-	return ingest.Client{Addr: v.Addr, Peer: v.Peer, User: v.User, Password: v.Password, Tries: v.Tries}
+	return ingest.Client{Addr: v.Addr, Peer: v.Peer, Remote: !v.Near, User: v.User, Password: v.Password, Tries: v.Tries}
 }
 
 // mayWatch decides who sees the names and figures of topics and upstreams. This host needs no
@@ -18,5 +19,17 @@ func clientOf(r *http.Request) ingest.Client {
 func (d *Door) mayWatch(r *http.Request) error {
 	c := clientOf(r)
 	c.Trusted = httpguard.VisitorOf(r).Near
+	c.Remote = false // the rule for other hosts has been applied, and exempts metrics
 	return d.ingest.Authenticate(c)
+}
+
+// refuseOtherHost responds to a request that the rule for other hosts does not serve.
+func (d *Door) refuseOtherHost(w http.ResponseWriter, r *http.Request, err *protocol.Error) {
+	d.ingest.CountDenial()
+	d.record(r, err)
+	if fromSidecar(r) { // after 401 it keeps its messages, and slows down
+		refuse(w, r, &statusError{http.StatusUnauthorized, err})
+		return
+	}
+	refuse(w, r, err)
 }

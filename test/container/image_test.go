@@ -63,6 +63,7 @@ func TestImageForwardsAfterAnOutageAndARestart(t *testing.T) {
 	core := unpack(t, runtime.GOARCH)
 	core.name, core.host = "core", network.AddHost()
 	core.Env = append(core.Env, "SLUICE_ROLES=namesrv,broker", "SLUICE_NAMESRV_LISTEN=0.0.0.0:9876", "SLUICE_BROKER_LISTEN="+core.host.Addr(10911))
+	core.Env = append(core.Env, "SLUICE_NAMESRV_ANONYMOUS=true", "SLUICE_BROKER_ANONYMOUS=true")
 
 	edge := unpack(t, runtime.GOARCH)
 	edge.name, edge.host = "edge", network.AddHost()
@@ -70,6 +71,12 @@ func TestImageForwardsAfterAnOutageAndARestart(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(edge.root, "etc/hosts"), []byte(edge.host.IP()+" edge\n"), 0o644))
 	ready := "http://" + edge.host.Addr(9880) + "/readyz"
 
+	edge.start()
+	edge.awaitStatus(producer, ready, http.StatusOK)
+	edge.awaitStatus(producer, "http://"+edge.host.Addr(9801)+"/v1/topics/demo/events", http.StatusForbidden)
+	edge.child.Stop()
+
+	edge.Env = append(edge.Env, "SLUICE_SIDECAR_INPUTS_HTTP_ANONYMOUS=true", "SLUICE_SIDECAR_INPUTS_ROCKETMQ_ANONYMOUS=true")
 	edge.start()
 	edge.awaitStatus(producer, ready, http.StatusOK)
 	post(t, producer, edge.host.Addr(9801), "one", "two")

@@ -33,8 +33,8 @@ func ourBroker() kind {
 		return harness.Launch(t, "broker", harness.WriteConfig(t, "broker", `
 roles: [namesrv, broker]
 data: %s
-namesrv: {listen: "%[2]s:9876"}
-broker: {listen: "%[2]s:10911", namesrv: ["%[2]s:9876"], default_queues: 4, store: {segment: 16MiB, index: false}}
+namesrv: {listen: "%[2]s:9876", anonymous: true}
+broker: {listen: "%[2]s:10911", anonymous: true, namesrv: ["%[2]s:9876"], default_queues: 4, store: {segment: 16MiB, index: false}}
 `, dir, coreIP))
 	}, readBroker}
 }

@@ -9,17 +9,35 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	sdk "github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/test/harness"
 )
 
 func TestApacheClientsTakeACredentialsFile(t *testing.T) {
 	t.Parallel()
-	dir, namesrv, binary := t.TempDir(), harness.FreeAddr(t), program(t, sluice)
+	isolated(t, takeACredentialsFile)
+}
+
+// remoteAddress returns an address of this network namespace at which clients appear to come from another host.
+func remoteAddress(t *testing.T) string {
+	const server, clients = "192.0.2.1", "192.0.2.2"
+	for _, command := range []string{
+		"addr add " + server + " dev lo", "addr add " + clients + " dev lo", "route replace local " + server + " dev lo table local src " + clients,
+	} {
+		if out, err := exec.CommandContext(t.Context(), "ip", strings.Fields(command)...).CombinedOutput(); err != nil {
+			t.Fatalf("ip %s: %v: %s", command, err, out)
+		}
+	}
+	return server
+}
+
+func takeACredentialsFile(t *testing.T) {
+	dir := t.TempDir()
+	binary := program(t, sluice)
 	var printed []byte
 	run := func(args ...string) (err error) {
 		cmd := exec.CommandContext(t.Context(), binary, append(args, "-c", "core.yaml")...)
@@ -29,11 +47,10 @@ func TestApacheClientsTakeACredentialsFile(t *testing.T) {
 		}
 		return nil
 	}
-	fixture.Must(t, run("init", "--address", harness.FreeAddr(t)), run("authority", "rotate"))
-	start(t, "secured-core", dir, nil, binary, "run", "-c", "core.yaml",
-		"--set", "namesrv.listen="+namesrv, "--set", "broker.namesrv="+namesrv, "--set", "broker.listen="+harness.FreeAddr(t))
-	fixture.Must(t, eventually(time.Minute, func(context.Context) error { return run("topic", "create", "orders", "-n", namesrv) }))
-	fixture.Must(t, run("user", "create", "app", "--send", "orders", "--consume", "orders", "--out", "app.creds"))
+	fixture.Must(t, run("init", "--address", remoteAddress(t)+":9443"), run("authority", "rotate"))
+	start(t, "secured-core", dir, nil, binary, "run", "-c", "core.yaml")
+	fixture.Must(t, eventually(time.Minute, func(context.Context) error { return run("topic", "create", "orders") }))
+	fixture.Must(t, run("user", "create", "app", "--send", "orders", "--consume", "orders", "--group", "app,app-go", "--out", "app.creds"))
 	o, err := sdk.LoadCredentials(filepath.Join(dir, "app.creds"))
 	fixture.Must(t, err)
 	options := []string{"--namesrv", o.NameServers[0], "--topic", "orders", "--access-key", o.AccessKey, "--secret-key", o.SecretKey}
@@ -48,6 +65,14 @@ func TestApacheClientsTakeACredentialsFile(t *testing.T) {
 		t.Fatalf("%v\n%s", err, tail(consumer))
 	}
 	checkDelivered(t, sent, deliveries(t, consumer.lines()))
+	consumer = go213.start(t, "consume", append(options, "--tls", "true", "--group", "app-go", "--expect", "1")...)
+	if err := consumer.wait(3 * time.Minute); err != nil {
+		t.Fatalf("%v\n%s", err, tail(consumer))
+	}
+	checkDelivered(t, sent, deliveries(t, consumer.lines()))
+	if go213.start(t, "produce", options...).wait(time.Minute) == nil {
+		t.Error("Go's client has sent in plain text, want a failure")
+	}
 	other, _ := fixture.Certificate(t)
 	if startJava(settings+" -Dtls.client.trustCertPath="+other, "produce", "--count", "1").wait(time.Minute) == nil {
 		t.Error("Java does not verify the server with the printed settings")

@@ -1,10 +1,14 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/configs"
@@ -13,6 +17,9 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/text/textfile"
 )
+
+// coreProtocol is the name in a handshake (ALPN) by which a host of the core asks for the authority's certificate.
+const coreProtocol = "sluice-core"
 
 // LoadAuthority reads the file of gateway.authority.
 func LoadAuthority(file string) (*enroll.Authority, error) {
@@ -33,7 +40,8 @@ type AuthorityFile struct {
 	path        string
 	hosts       []string // the names in certificate
 	certificate atomic.Pointer[tls.Certificate]
-	server      *gateway.Server // nil if the node has no gateway
+	roots       atomic.Pointer[x509.CertPool] // of the certificates of the core's hosts
+	server      *gateway.Server               // nil if the node has no gateway
 	log         *slog.Logger
 	loadError   atomic.Pointer[error] // of the last reload; it points to nil after a success
 }
@@ -58,12 +66,28 @@ func (f *AuthorityFile) GatewayAuthority() *enroll.Authority {
 	return f.server.Authority()
 }
 
-// ServerConfig returns the TLS configuration of a listener that presents the issued certificate.
-func (f *AuthorityFile) ServerConfig() *tls.Config {
-	return &tls.Config{
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return f.certificate.Load(), nil },
-		MinVersion:     tls.VersionTLS12,
+// ServerConfig returns the TLS configuration of a listener that presents the issued certificate. own is that of the
+// listener's own certificate, or nil. The core's other hosts get the issued one even then, because they may not have
+// been given the files of own yet.
+func (f *AuthorityFile) ServerConfig(own *tls.Config) *tls.Config {
+	config := cmp.Or(own.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
+	config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		if own != nil && !slices.Contains(hello.SupportedProtos, coreProtocol) {
+			return own.GetCertificate(hello)
+		}
+		return f.certificate.Load(), nil
 	}
+	return config
+}
+
+// verify checks that a server is a host of the core. Its name does not matter, because only a holder of the
+// authority's key can make such a certificate.
+func (f *AuthorityFile) verify(chain []*x509.Certificate) error {
+	_, err := chain[0].Verify(x509.VerifyOptions{Roots: f.roots.Load(), Intermediates: poolOf(chain[1:])})
+	if err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+	}
+	return nil
 }
 
 // Run reloads the file whenever it changes, until ctx ends.
@@ -77,11 +101,14 @@ func (f *AuthorityFile) load() (*enroll.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	certificate, err := authority.ListenerCertificate(f.hosts)
-	if err == nil {
-		f.certificate.Store(certificate)
+	certificate, errCertificate := authority.ListenerCertificate(f.hosts)
+	roots, errRoots := authority.ListenerRoots()
+	if err := errors.Join(errCertificate, errRoots); err != nil {
+		return nil, err
 	}
-	return authority, err
+	f.certificate.Store(certificate)
+	f.roots.Store(roots)
+	return authority, nil
 }
 
 // Reload reads the file again. After a failure the previous authority stays in use.

@@ -10,88 +10,137 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/sockets"
 )
 
 // ClusterTLS says how a node, or a command on its host, secures connections within the node's cluster. It assumes that
-// the other hosts are configured alike. A connection has TLS if the listener requires it, and presents that listener's certificate.
+// the other hosts are configured alike.
 type ClusterTLS struct {
-	ByPort map[string]configs.TLS `json:"by_port"` // of name servers, controllers and sidecars
-	Other  configs.TLS            `json:"other"`   // of brokers, whose addresses come from routes
+	ByPort map[string]PeerTLS `json:"by_port"` // of name servers, controllers and sidecars
+	Other  PeerTLS            `json:"other"`   // of brokers, whose addresses come from routes
 }
+
+// PeerTLS has the keys of a kind of listener. A connection has TLS if the listener accepts nothing else, or if there is
+// an authority and the connection leaves loopback. It presents the listener's own certificate, if there is one.
+type PeerTLS struct {
+	configs.TLS
+	Authority string `json:"authority,omitempty"` // the path of gateway.authority, if the listener uses it
+}
+
+func (p PeerTLS) isUsed() bool { return p.RejectsPlainText() || p.Authority != "" }
 
 // WithAbsolutePaths returns a copy of t that does not depend on the working directory.
 func (t ClusterTLS) WithAbsolutePaths() ClusterTLS {
-	absolute := func(section configs.TLS) configs.TLS {
-		for _, path := range []*string{&section.Cert, &section.Key, &section.ClientCA} {
+	absolute := func(section PeerTLS) PeerTLS {
+		for _, path := range []*string{&section.Cert, &section.Key, &section.ClientCA, &section.Authority} {
 			if abs, err := filepath.Abs(*path); err == nil && *path != "" {
 				*path = abs
 			}
 		}
 		return section
 	}
-	result := ClusterTLS{ByPort: map[string]configs.TLS{}, Other: absolute(t.Other)}
+	result := ClusterTLS{ByPort: map[string]PeerTLS{}, Other: absolute(t.Other)}
 	for port, section := range t.ByPort {
 		result.ByPort[port] = absolute(section)
 	}
 	return result
 }
 
-// Network returns a network that dials through below, and adds TLS for the listeners that require it.
-// If no listener does, it returns below, which may be nil.
+// Network returns a network that dials through below, and adds TLS where PeerTLS says so. It reads files when it first
+// needs them. If no connection would have TLS, it returns below, which may be nil.
 func (t ClusterTLS) Network(below sockets.Network) sockets.Network {
-	return NewCache(slog.New(slog.DiscardHandler), func() {}).ClusterNetwork(t, below)
+	log := slog.New(slog.DiscardHandler)
+	authority := sync.OnceValues(func() (*AuthorityFile, error) { return OpenAuthorityFile(t.Other.Authority, nil, log) })
+	return NewCache(log, func() {}).network(t, authority, below)
 }
 
-// ClusterNetwork is like ClusterTLS.Network, but uses the cache's certificates, and so follows their renewal.
-func (cache *Cache) ClusterNetwork(t ClusterTLS, below sockets.Network) sockets.Network {
-	if !t.Other.RejectsPlainText() && !slices.ContainsFunc(slices.Collect(maps.Values(t.ByPort)), configs.TLS.RejectsPlainText) {
+// ClusterNetwork is like ClusterTLS.Network, but uses the certificates of the cache and of an authority, which may be nil.
+// It therefore follows their renewal.
+func (cache *Cache) ClusterNetwork(t ClusterTLS, authority *AuthorityFile, below sockets.Network) sockets.Network {
+	return cache.network(t, func() (*AuthorityFile, error) { return authority, nil }, below)
+}
+
+func (cache *Cache) network(t ClusterTLS, authority func() (*AuthorityFile, error), below sockets.Network) sockets.Network {
+	if !t.Other.isUsed() && !slices.ContainsFunc(slices.Collect(maps.Values(t.ByPort)), PeerTLS.isUsed) {
 		return below
 	}
-	return clusterNetwork{sockets.OrSystem(below), t, cache}
+	return clusterNetwork{sockets.OrSystem(below), t, cache, authority}
 }
 
 type clusterNetwork struct {
 	sockets.Network
-	tls   ClusterTLS
-	cache *Cache
+	tls       ClusterTLS
+	cache     *Cache
+	authority func() (*AuthorityFile, error)
 }
 
 func (n clusterNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
-	host, port, _ := net.SplitHostPort(address) // the dial rejects an invalid address
+	socket, err := n.Network.Dial(ctx, address)
+	if _, unix := sockets.UnixPath(address); err != nil || unix {
+		return socket, err
+	}
+	host, port, _ := net.SplitHostPort(address) // valid, because the dial has succeeded
 	section, ok := n.tls.ByPort[port]
 	if !ok {
 		section = n.tls.Other
 	}
-	if _, unix := sockets.UnixPath(address); unix || !section.RejectsPlainText() {
-		return n.Network.Dial(ctx, address)
+	var config *tls.Config
+	cause := "this node requires TLS within its cluster"
+	switch {
+	case section.RejectsPlainText():
+		config, err = n.ownConfig(section.TLS, host)
+	case section.Authority != "" && !sockets.AddrPort(socket.RemoteAddr()).Addr().IsLoopback():
+		config, err = n.authorityConfig(section.TLS, host)
+		cause = "every host of this core needs the same gateway.authority for TLS"
+	default:
+		return socket, nil
 	}
-	files, err := n.cache.loadListenerFiles(section)
 	if err != nil {
+		_ = socket.Close()
 		return nil, err
 	}
-	socket, err := n.Network.Dial(ctx, address)
-	if err != nil {
-		return nil, err
-	}
-	conn := tls.Client(socket, files.peerConfig(host))
+	conn := tls.Client(socket, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = socket.Close()
-		return nil, fmt.Errorf("this node requires TLS within its cluster, but the handshake with %s failed: %w", address, err)
+		return nil, fmt.Errorf("%s, but the handshake with %s failed: %w", cause, address, err)
 	}
 	return abruptConn{conn}, nil
 }
 
-// peerConfig returns the configuration for a connection to a server of the same cluster.
-func (l listenerFiles) peerConfig(host string) *tls.Config {
+// ownConfig returns the configuration for a connection to a server that has a certificate like that of section.
+func (n clusterNetwork) ownConfig(section configs.TLS, host string) (*tls.Config, error) {
+	l, err := n.cache.loadListenerFiles(section)
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, ServerName: host,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return l.own.current().pair, nil },
 		InsecureSkipVerify:   true, // VerifyConnection verifies the server
 		VerifyConnection:     func(state tls.ConnectionState) error { return l.verifyServer(state.PeerCertificates, host) },
+	}, err
+}
+
+// authorityConfig is ownConfig for a server that has the authority. If section has a certificate, either kind will do.
+func (n clusterNetwork) authorityConfig(section configs.TLS, host string) (*tls.Config, error) {
+	authority, err := n.authority()
+	if err != nil {
+		return nil, err
 	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: host, InsecureSkipVerify: true} // VerifyConnection verifies the server
+	if section.Cert != "" {
+		config, err = n.ownConfig(section, host)
+	}
+	verifyOwn := config.VerifyConnection
+	config.NextProtos = []string{coreProtocol}
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		err := authority.verify(state.PeerCertificates)
+		if err != nil && verifyOwn != nil {
+			return verifyOwn(state)
+		}
+		return err
+	}
+	return config, err
 }
 
 // verifyServer accepts the listener's own certificate, or one for host from an issuer in the listener's files or

@@ -155,8 +155,11 @@ func (s server) call(ctx context.Context, code protocol.RequestCode, header prot
 		return nil, errNoMaster
 	}
 	req := protocol.NewRequest(code, header, body)
-	if code == protocol.UpdateConsumerOffset || code == protocol.SearchOffsetByTimestamp {
+	switch code {
+	case protocol.UpdateConsumerOffset, protocol.SearchOffsetByTimestamp:
 		req.AddField(protocol.FieldLogical, "false") // a snapshot has the physical queues of a static topic
+	case protocol.AuthGetUser, protocol.AuthListUser:
+		req.AddField(protocol.FieldNoPasswords, "true") // the connection may be plain text
 	}
 	return s.client.CallOK(ctx, s.addr, req)
 }

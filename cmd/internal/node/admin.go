@@ -35,6 +35,9 @@ func (n *Node) openAdmin(c *configs.Config) error {
 	if c.Admin.TLS.ClientCA != "" {
 		tlsConfig.ClientAuth, handler = tls.RequestClientCert, requireCertificate(handler)
 	}
+	handler = httpguard.ApplyRule(n.hostRules.of("admin"), handler, func(w http.ResponseWriter, _ *http.Request, err *protocol.Error) {
+		httpguard.Reject(w, http.StatusForbidden, err)
+	})
 	listener, err := sockets.OrSystem(n.options.Network).Listen(c.Admin.Listen)
 	if err != nil {
 		return err

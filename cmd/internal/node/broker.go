@@ -132,6 +132,7 @@ func (n *Node) brokerOptions(c *configs.Config) (broker.Options, error) {
 			MaxChecks: int(b.Transactions.MaxChecks),
 		},
 		MaxMessageBytes: int(b.MaxMessage), FlushSync: b.Flush == configs.FlushSync, TLS: tlsConfig, TLSOnly: b.TLS.RejectsPlainText(),
-		Network: n.clusterNetwork(c, n.options.Network), Budget: n.budget.Core, Logger: n.log.With("role", configs.RoleBroker),
+		OtherHosts: n.hostRules.of(configs.RoleBroker),
+		Network:    n.clusterNetwork(c, n.options.Network), Budget: n.budget.Core, Logger: n.log.With("role", configs.RoleBroker),
 	}, nil
 }

@@ -86,7 +86,7 @@ func (k *checker) secrets() {
 	if len(k.problems) == before && !replicated { // a replica can get its users from its master
 		k.add("access", k.users())
 	}
-	if c.Gateway.Authority != "" && (c.Has(configs.RoleNamesrv) || c.Has(configs.RoleBroker)) {
+	if c.UsesAuthority() {
 		_, err := certs.LoadAuthority(c.Gateway.Authority)
 		k.add("gateway.authority", err)
 	}
@@ -121,7 +121,7 @@ func (k *checker) sidecar() {
 		_, err := k.certs.ServerConfig(in.tls)
 		k.add(in.section()+".tls", err)
 	}
-	_, err := ingestSettings(k.c)
+	_, err := ingestSettings(k.c, newHostRules(k.c))
 	k.add("sidecar.inputs", err)
 }
 

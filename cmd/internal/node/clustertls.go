@@ -9,7 +9,14 @@ import (
 )
 
 func newClusterTLS(c *configs.Config, listeners map[ListenerName]string) certs.ClusterTLS {
-	namesrv, broker, sidecar := c.Namesrv.TLS, c.Broker.TLS, c.Sidecar.Doors.RocketMQ.TLS
+	var authority string
+	if c.UsesAuthority() {
+		authority = c.Gateway.Authority
+	}
+	namesrv := certs.PeerTLS{TLS: c.Namesrv.TLS, Authority: authority}
+	broker := certs.PeerTLS{TLS: c.Broker.TLS, Authority: authority}
+	controller := certs.PeerTLS{TLS: c.Controller.TLS, Authority: authority}
+	sidecar := certs.PeerTLS{TLS: c.Sidecar.Doors.RocketMQ.TLS}
 	switch hasNamesrv, hasBroker := c.Has(configs.RoleNamesrv), c.Has(configs.RoleBroker); {
 	case !hasNamesrv && !hasBroker:
 		namesrv, broker = sidecar, sidecar
@@ -18,11 +25,11 @@ func newClusterTLS(c *configs.Config, listeners map[ListenerName]string) certs.C
 	case !hasBroker:
 		broker = namesrv
 	}
-	t := certs.ClusterTLS{ByPort: map[string]configs.TLS{}, Other: broker}
+	t := certs.ClusterTLS{ByPort: map[string]certs.PeerTLS{}, Other: broker}
 	for _, address := range c.Broker.Namesrv {
 		t.ByPort[portOf(address)] = namesrv
 	}
-	for name, section := range map[ListenerName]configs.TLS{Namesrv: namesrv, Controller: c.Controller.TLS, SidecarRocketMQ: sidecar} {
+	for name, section := range map[ListenerName]certs.PeerTLS{Namesrv: namesrv, Controller: controller, SidecarRocketMQ: sidecar} {
 		if address := listeners[name]; address != "" {
 			t.ByPort[portOf(address)] = section
 		}
@@ -32,7 +39,7 @@ func newClusterTLS(c *configs.Config, listeners map[ListenerName]string) certs.C
 
 // clusterNetwork is ClusterTLS.Network for the node's own connections, with its current certificates.
 func (n *Node) clusterNetwork(c *configs.Config, below sockets.Network) sockets.Network {
-	return n.certs.ClusterNetwork(newClusterTLS(c, map[ListenerName]string{Namesrv: n.Addr(Namesrv)}), below)
+	return n.certs.ClusterNetwork(newClusterTLS(c, map[ListenerName]string{Namesrv: n.Addr(Namesrv)}), n.authority, below)
 }
 
 func portOf(address string) string {

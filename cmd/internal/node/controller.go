@@ -10,7 +10,6 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/internal/cluster/controller/admin"
-	"github.com/sluicemq/sluice/remoting"
 )
 
 // openController opens the controller. It is a dependency, because the node's own replica needs it to hand over.
@@ -55,7 +54,7 @@ func (n *Node) openControllerAdmin(c *configs.Config) (address string, err error
 	if section.Listen == "" {
 		return "", nil
 	}
-	tlsConfig, err := n.certs.ServerConfig(section.TLS)
+	tlsConfig, err := n.coreTLS(section.TLS)
 	if err != nil {
 		return "", err
 	}
@@ -66,7 +65,7 @@ func (n *Node) openControllerAdmin(c *configs.Config) (address string, err error
 		Elect: func(ctx context.Context, group string, id int64) error {
 			return n.controller.Elector().Elect(ctx, group, id)
 		},
-		Server: remoting.ServerOptions{TLS: tlsConfig, TLSOnly: section.TLS.RejectsPlainText(), Network: n.trackedNetwork(), Budget: n.budget.Core},
+		Server: n.coreServer(configs.RoleController, section.TLS, tlsConfig),
 		Logger: n.log.With("role", configs.RoleController),
 	})
 	if err != nil {

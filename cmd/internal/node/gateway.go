@@ -27,7 +27,7 @@ func (n *Node) openGateway(c *configs.Config) error {
 	}
 	o := gateway.Options{
 		Listen: c.Gateway.Listen, TLS: tlsConfig, NameServers: c.Broker.Namesrv, Cluster: c.Broker.Cluster, Budget: n.budget.Core, Local: n.localServer,
-		Signer: n.auth.signer, Network: n.clusterNetwork(c, n.trackedNetwork()), Logger: n.log.With("listener", Gateway),
+		OtherHosts: n.hostRules.of("gateway"), Signer: n.auth.signer, Network: n.clusterNetwork(c, n.trackedNetwork()), Logger: n.log.With("listener", Gateway),
 	}
 	if c.Has(configs.RoleNamesrv) { // it fails only together with the gateway
 		o.NameServers, o.Cluster = []string{n.Addr(Namesrv)}, ""

@@ -25,7 +25,7 @@ func (n *Node) openGRPC(c *configs.Config, inputs *sockets.Set) error {
 	o := grpcapi.Options{
 		Engine: brokerEngine{n}, NameServers: n.nameServers(c), Broker: c.Broker.Name, MaxMessage: int(c.Broker.MaxMessage),
 		Network: n.clusterNetwork(c, n.options.Network), Signer: n.auth.signer, Budget: n.budget.GRPC,
-		Failures: n.auth.control.Failures(),
+		Failures: n.auth.control.Failures(), OtherHosts: n.hostRules.of("grpc"),
 	}
 	if role == configs.RoleSidecar {
 		name, security = SidecarGRPC, c.Sidecar.Doors.RocketMQ.TLS

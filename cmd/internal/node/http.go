@@ -30,7 +30,8 @@ func (n *Node) openHTTP(c *configs.Config, inputs *sockets.Set) error {
 		Engine: brokerEngine{n}, Cluster: c.Broker.Cluster, NameServers: n.nameServers(c),
 		Network: n.clusterNetwork(c, n.options.Network), Signer: n.auth.signer, Logger: log,
 	})
-	path, err := ingest.New(ingest.Options{Store: brokers.Store, Access: n.auth.control, Logger: log})
+	settings := ingest.Settings{web.Name: {OtherHosts: n.hostRules.of("http")}}
+	path, err := ingest.New(ingest.Options{Store: brokers.Store, Access: n.auth.control, Settings: settings, Logger: log})
 	if err != nil {
 		return err
 	}

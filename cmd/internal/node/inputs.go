@@ -67,11 +67,12 @@ func (n *Node) addInputListeners(s *sidecar.Sidecar, c *configs.Config) {
 }
 
 // ingestSettings returns the users, peer allowlists and rate limits of each input.
-func ingestSettings(c *configs.Config) (_ ingest.Settings, err error) {
+func ingestSettings(c *configs.Config, rules *hostRules) (_ ingest.Settings, err error) {
 	all := ingest.Settings{}
 	for _, in := range inputsOf(&c.Sidecar.Doors) {
 		settings := inputSettings(in.limits, in.users)
 		settings.RelayPaths = c.Sidecar.Doors.HTTP.RelayPaths // every input can carry a relayed request
+		settings.OtherHosts = rules.of(in.section())
 		if in.name == "http" {
 			settings.RelayTopic = c.Sidecar.Doors.HTTP.RelayTopic
 		}
@@ -122,7 +123,7 @@ func unixSocket(s configs.UnixSocket) sidecar.UnixSocket {
 func configureRocketMQ(n *Node, o *sidecar.Options, d *configs.Doors, tlsConfig *tls.Config) {
 	o.RocketMQ = sidecar.RocketMQDoor{
 		Listen: d.RocketMQ.Listen, Unix: unixSocket(d.RocketMQ.Unix), Advertise: n.routeAddress(d.RocketMQ.Advertise, d.RocketMQ.TLS),
-		TLS: tlsConfig, TLSOnly: d.RocketMQ.TLS.RejectsPlainText(),
+		TLS: tlsConfig, TLSOnly: d.RocketMQ.TLS.RejectsPlainText(), OtherHosts: n.hostRules.of("sidecar.inputs.rocketmq"),
 	}
 }
 

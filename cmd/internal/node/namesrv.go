@@ -8,7 +8,6 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/namesrv"
-	"github.com/sluicemq/sluice/remoting"
 )
 
 // nameServers returns those with which the node's broker registers. Its own may have selected its port.
@@ -36,7 +35,7 @@ func (n *Node) openNamesrv(c *configs.Config) error {
 		SettingsPath:  filepath.Join(dir, "settings.json"),
 		BrokerTimeout: time.Duration(c.Namesrv.BrokerTimeout),
 		Access:        n.auth.control,
-		Server:        remoting.ServerOptions{TLS: tlsConfig, TLSOnly: c.Namesrv.TLS.RejectsPlainText(), Network: n.trackedNetwork(), Budget: n.budget.Core},
+		Server:        n.coreServer(configs.RoleNamesrv, c.Namesrv.TLS, tlsConfig),
 		Logger:        n.log.With("role", configs.RoleNamesrv),
 	})
 	if err != nil {

@@ -80,8 +80,9 @@ type Node struct {
 	budget      resources.Budgets
 	namesrv     *namesrv.NameServer // nil without that role
 	auth        *auth
+	hostRules   *hostRules
 	certs       *certs.Cache
-	authority   *certs.AuthorityFile    // nil unless the gateway has one
+	authority   *certs.AuthorityFile    // nil without gateway.authority
 	stores      map[string]*spool.Spool // the unreplicated ones, by role
 	states      map[string]*state.Store // outside the stores, by directory
 	replication *replication            // nil unless a store is replicated
@@ -148,7 +149,9 @@ func load(o Options) (*Node, error) {
 	n.monitor.Health.Add(health.Process, n.certs)
 	n.certs.SetUpstreams(c)
 	n.monitor.Health.Add(health.Process, health.Func(n.configProblems))
-	for _, p := range n.agent.Problems() {
+	n.hostRules = newHostRules(c)
+	n.monitor.Health.Add(health.Process, n.hostRules)
+	for _, p := range slices.Concat(n.agent.Problems(), n.hostRules.Problems()) {
 		n.log.Error("configuration", "problem", p.Cause)
 	}
 	for _, note := range c.Notes() {

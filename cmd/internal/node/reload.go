@@ -96,7 +96,10 @@ func (t reloadTarget) apply(old, next *configs.Config, applySettings func(forwar
 			return err
 		}
 	}
+	// A listener is closed before it loses its login, and is opened after it has got one.
+	t.hostRules.closeFor(next)
 	if err := t.auth.update(&next.Access); err != nil {
+		t.hostRules.apply(old)
 		return err
 	}
 	if forwarderChanged {
@@ -107,6 +110,7 @@ func (t reloadTarget) apply(old, next *configs.Config, applySettings func(forwar
 		}
 		applySettings(s, settings)
 	}
+	t.hostRules.apply(next)
 	t.agent.SetConfig(next)
 	t.logLevel.Set(parseLogLevel(next.Log.Level))
 	t.certs.SetUpstreams(next)

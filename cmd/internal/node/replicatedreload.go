@@ -121,7 +121,7 @@ func (t replicatedReload) catchUpLocked(applySettings func(forwarder, sidecar.Se
 	if t.standby == nil {
 		return nil
 	}
-	inputs, err := ingestSettings(next)
+	inputs, err := ingestSettings(next, t.node.hostRules)
 	if err == nil {
 		t.standby.Apply(inputs)
 	}

@@ -104,7 +104,7 @@ func (n *Node) sidecarSettings(c *configs.Config) (sidecar.Settings, error) {
 		return s, err
 	}
 	s.Streams, s.MQTT, s.Downlinks = c.Sidecar.StreamSettings(), mqttOptions(&c.Sidecar.Doors.MQTT).Settings, downlinkSettings(c)
-	s.Ingest, err = ingestSettings(c)
+	s.Ingest, err = ingestSettings(c, n.hostRules)
 	return s, err
 }
 

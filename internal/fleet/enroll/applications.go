@@ -12,6 +12,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // crossSignedType is the PEM type of Authority.crossSigned. Releases that do not know it skip it.
@@ -64,6 +65,20 @@ func (a *Authority) ListenerCertificate(hosts []string) (*tls.Certificate, error
 	}
 	der, err := x509.CreateCertificate(rand.Reader, serverTemplate("Sluice core", hosts), ca.template, key.Public(), ca.key)
 	return &tls.Certificate{Certificate: append([][]byte{der}, a.crossSigned...), PrivateKey: key}, err
+}
+
+// ListenerRoots returns the CAs of the ListenerCertificates of a, of its predecessors and of its successors.
+func (a *Authority) ListenerRoots() (*x509.CertPool, error) {
+	root, err := a.certifyCA(a)
+	if err != nil {
+		return nil, err
+	}
+	cas, err := x509.ParseCertificates(slices.Concat(root, slices.Concat(a.crossSigned...)))
+	pool := x509.NewCertPool()
+	for _, ca := range cas {
+		pool.AddCert(ca)
+	}
+	return pool, err
 }
 
 func parseCrossSigned(text []byte) (certs [][]byte) {

@@ -27,7 +27,8 @@ const maxAuthorities = 8
 type Authority struct {
 	key   ed25519.PrivateKey
 	chain []*x509.Certificate // the newest first
-	// crossSigned has the applicationCA of each rotation, signed by the one before; the newest first.
+	// crossSigned has the applicationCA of each rotation, signed by the one before; the newest first. The root before
+	// them comes last, so that a host with this file trusts one that has not got it yet.
 	crossSigned [][]byte
 }
 
@@ -60,6 +61,11 @@ func (a *Authority) Rotate() (*Authority, error) {
 	}
 	cross, err := a.certifyCA(next)
 	next.crossSigned = append([][]byte{cross}, a.crossSigned...)
+	if err != nil || len(a.crossSigned) > 0 {
+		return next, err
+	}
+	root, err := a.certifyCA(a)
+	next.crossSigned = append(next.crossSigned, root)
 	return next, err
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
@@ -42,6 +43,8 @@ const (
 type Options struct {
 	Listen string
 	TLS    *tls.Config // nil: plain HTTP, for a reverse proxy that ends TLS
+	// OtherHosts (may be nil) judges the clients on other hosts. The servers behind the gateway do not judge them again.
+	OtherHosts *otherhosts.Rule
 	// Authority, if set, lets edges join. Without TLS, other clients get a certificate of it for the Hosts.
 	Authority *enroll.Authority
 	Hosts     []string
@@ -154,6 +157,10 @@ func rejectionOf(err error, otherwise reason) *rejection {
 
 // serve responds to a request. A tunnel outlasts it, so that the memory of the request is freed, and ends with ctx.
 func (s *Server) serve(ctx context.Context, w http.ResponseWriter, r *http.Request) {
+	if denied := s.o.OtherHosts.Check(r.TLS != nil); denied != nil && !httpguard.VisitorOf(r).Near {
+		s.reject(w, r, &rejection{refused, errors.New(denied.Remark)})
+		return
+	}
 	err := s.enter()
 	if err != nil {
 		s.reject(w, r, &rejection{overloaded, err})

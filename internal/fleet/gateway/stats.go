@@ -16,7 +16,7 @@ const (
 	unknownTarget
 	unreachable
 	overloaded
-	refused // a certificate or a token
+	refused // a certificate, a token, or another host without a login
 )
 
 var reasons = [...]struct {
@@ -67,7 +67,7 @@ func (s *Stats) Collect(out metrics.Series) {
 	out.Count("gateway_tunnels_opened_total", s.Opened, "Tunnels opened. A steady rise shows that a proxy closes idle connections.")
 	for _, r := range reasons {
 		out.With("reason", r.label).Count("gateway_tunnels_rejected_total", s.Rejected[r.label],
-			"Rejected handshakes: `bad_request`, `unknown_target`, `unreachable`, `overloaded` or `refused` (a token or an edge's certificate).")
+			"Rejected handshakes: `bad_request`, `unknown_target`, `unreachable`, `overloaded` or `refused` (a token, an edge's certificate, or another host without a login).")
 	}
 	out.Count("gateway_requests_denied_total", s.DeniedRequests, "Requests of servers or operators, which the gateway does not pass on.")
 	out.Count("gateway_received_bytes_total", s.ReceivedBytes, "Bytes from edges, after compression, without TLS and WebSocket framing.")

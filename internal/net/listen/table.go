@@ -30,6 +30,7 @@ type Spec struct {
 	Network        Network
 	OrUnix         bool // the value may also be unix:/path
 	TLS            bool // the section's tls key applies
+	Anonymous      bool // the section's anonymous key applies
 	Advertises     bool // the section's advertise key goes into message ids, so it must resolve
 	AvoidsVIP      bool // the broker's VIP port is an error here; other listeners take precedence over it
 }
@@ -38,24 +39,24 @@ const inputs = "sidecar.inputs."
 
 // Table has all listeners but the VIP ports. Of two that clash, the later one is reported.
 var Table = []Spec{
-	{Name: "namesrv", Section: "namesrv", Field: "listen", Network: TCP, TLS: true},
-	{Name: "broker", Section: "broker", Field: "listen", Network: TCP, TLS: true, Advertises: true},
-	{Name: "sidecar rocketmq", Section: inputs + "rocketmq", Field: "listen", Network: TCP, TLS: true, Advertises: true},
+	{Name: "namesrv", Section: "namesrv", Field: "listen", Network: TCP, TLS: true, Anonymous: true},
+	{Name: "broker", Section: "broker", Field: "listen", Network: TCP, TLS: true, Anonymous: true, Advertises: true},
+	{Name: "sidecar rocketmq", Section: inputs + "rocketmq", Field: "listen", Network: TCP, TLS: true, Anonymous: true, Advertises: true},
 	{Name: "sidecar rocketmq unix", Section: inputs + "rocketmq", Field: "unix.path", Network: Unix, Advertises: true},
-	{Name: "sidecar http", Section: inputs + "http", Field: "listen", Network: TCP, TLS: true},
+	{Name: "sidecar http", Section: inputs + "http", Field: "listen", Network: TCP, TLS: true, Anonymous: true},
 	{Name: "sidecar http unix", Section: inputs + "http", Field: "unix.path", Network: Unix},
-	{Name: "sidecar mqtt", Section: inputs + "mqtt", Field: "listen", Network: TCP, OrUnix: true, TLS: true},
+	{Name: "sidecar mqtt", Section: inputs + "mqtt", Field: "listen", Network: TCP, OrUnix: true, TLS: true, Anonymous: true},
 	{Name: "sidecar syslog tcp", Section: inputs + "syslog", Field: "tcp", Network: TCP, TLS: true},
 	{Name: "sidecar syslog udp", Section: inputs + "syslog", Field: "udp", Network: UDP},
 	{Name: "sidecar syslog unixgram", Section: inputs + "syslog", Field: "unix", Network: Unixgram},
 	{Name: "replication", Section: "broker.replication", Field: "listen", Network: TCP, AvoidsVIP: true},
 	{Name: "replication", Section: "sidecar.replication", Field: "listen", Network: TCP, AvoidsVIP: true},
-	{Name: "controller", Section: "controller", Field: "listen", Network: TCP, TLS: true, AvoidsVIP: true},
+	{Name: "controller", Section: "controller", Field: "listen", Network: TCP, TLS: true, Anonymous: true, AvoidsVIP: true},
 	{Name: "controller peer", Section: "controller", Field: "peer_listen", Network: TCP, AvoidsVIP: true},
-	{Name: "admin", Section: "admin", Field: "listen", Network: TCP, TLS: true},
-	{Name: "gateway", Section: "gateway", Field: "listen", Network: TCP, TLS: true},
-	{Name: "grpc", Section: "grpc", Field: "listen", Network: TCP}, // the node adds its role's name and certificate
-	{Name: "broker http", Section: "http", Field: "listen", Network: TCP, TLS: true},
+	{Name: "admin", Section: "admin", Field: "listen", Network: TCP, TLS: true, Anonymous: true},
+	{Name: "gateway", Section: "gateway", Field: "listen", Network: TCP, TLS: true, Anonymous: true},
+	{Name: "grpc", Section: "grpc", Field: "listen", Network: TCP, Anonymous: true}, // the node adds its role's name and certificate
+	{Name: "broker http", Section: "http", Field: "listen", Network: TCP, TLS: true, Anonymous: true},
 }
 
 // Key returns the full configuration key.

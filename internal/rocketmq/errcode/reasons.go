@@ -15,6 +15,8 @@ const (
 	LoginRejected protocol.Reason = "login-rejected"
 	// UserRequired rejects one request that names no possible user, such as an operator's unsigned one.
 	UserRequired protocol.Reason = "user-required"
+	// OtherHost says that a listener does not serve this client on another host, whatever its credentials.
+	OtherHost protocol.Reason = "other-host"
 	// OutcomeUnknown says that the messages of a failed send may be stored nevertheless.
 	OutcomeUnknown protocol.Reason = "outcome-unknown"
 	// KeyConflict says that another request has used the idempotency key or the sequence number.

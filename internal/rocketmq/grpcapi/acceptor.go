@@ -124,6 +124,7 @@ func (a *acceptor) prepare(ctx context.Context, socket net.Conn) (*clientConn, e
 			return conn, fmt.Errorf("TLS handshake failed; the client may not trust the certificate: %w", err)
 		}
 		conn = newClientConn(encrypted, socket, release)
+		conn.encrypted = true
 	case a.o.TLSOnly:
 		return conn, errors.New("plain text, but TLS is required here")
 	}
@@ -166,6 +167,7 @@ type clientConn struct {
 	in            *bufio.Reader // larger reads bypass it
 	socket        net.Conn      // beneath TLS
 	remote, local netip.AddrPort
+	encrypted     bool
 	written       atomic.Int64
 	release       func()
 	login         *prelogin.Entry

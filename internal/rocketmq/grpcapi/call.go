@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/rocketmq/grpcapi/rmqv2"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
@@ -53,6 +54,9 @@ func (c *call) inSession(serve func(*call) error) (err error) {
 	defer c.calls.Add(-1)
 	if c.calls.Add(1) > maxCalls {
 		return failf(rmqv2.Code_TOO_MANY_REQUESTS, "%d calls are in flight, as many as may be; try again in a second", maxCalls)
+	}
+	if denied := c.o.OtherHosts.Check(c.conn.encrypted); denied != nil && otherhosts.IsRemote(c.conn.socket) {
+		return denied
 	}
 	client, err := c.identify()
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/tap"
 
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
@@ -49,7 +50,7 @@ type Engine interface {
 	Passwords(user string) []string
 }
 
-// Options configure a Server. Only TLS, NameServers, Network, Signer and Failures may be nil.
+// Options configure a Server. Only TLS, OtherHosts, NameServers, Network, Signer and Failures may be nil.
 type Options struct {
 	Engine Engine
 	// Sidecar says that the engine is one, and so its own name server.
@@ -60,7 +61,8 @@ type Options struct {
 
 	TLS        *tls.Config // nil: a self-signed certificate
 	TLSOnly    bool
-	MaxMessage int // bytes of one body
+	OtherHosts *otherhosts.Rule // may be nil
+	MaxMessage int              // bytes of one body
 
 	Network sockets.Network   // dials other servers
 	Signer  *signature.Signer // of a super user; it tells other servers the address of a client

@@ -80,7 +80,7 @@ func statusOf(err error) *rmqv2.Status {
 // topic, group or broker. Remoting has one code for both.
 func deniesUser(err error) bool {
 	reason := errcode.ReasonOf(err)
-	return reason == errcode.Denied || reason == errcode.LoginRejected || reason == errcode.UserRequired
+	return reason == errcode.Denied || reason == errcode.LoginRejected || reason == errcode.UserRequired || reason == errcode.OtherHost
 }
 
 // text returns valid UTF-8. One invalid string would make a client reject the whole response.

@@ -55,7 +55,7 @@ func StartCore(t testing.TB, network *netns.Network, o Options) *Group {
 		g.NameServers = append(g.NameServers, n.Addr(NamesrvPort))
 	}
 	g.start(o, func(n *Node) string {
-		return fmt.Sprintf("namesrv: {listen: %q}\nbroker: {listen: %q, namesrv: %s, %s}",
+		return fmt.Sprintf("namesrv: {listen: %q, anonymous: true}\nbroker: {listen: %q, anonymous: true, namesrv: %s, %s}",
 			n.Addr(NamesrvPort), n.RocketMQ, list(g.NameServers), g.replicaSettings(n, o))
 	})
 	return g
@@ -71,7 +71,7 @@ func StartEdge(t testing.TB, network *netns.Network, nameServers []string, o Opt
 		g.NameServers = append(g.NameServers, n.RocketMQ)
 	}
 	g.start(o, func(n *Node) string {
-		return fmt.Sprintf(`sidecar: {doors: {rocketmq: {listen: %q}, http: {listen: %q}},
+		return fmt.Sprintf(`sidecar: {doors: {rocketmq: {listen: %q, anonymous: true}, http: {listen: %q, anonymous: true}},
   upstreams: {core: {kind: rocketmq, namesrv: %s, %s}}, lanes: [%s],
   %s}`, n.RocketMQ, n.HTTP, list(nameServers), o.Upstream, cmp.Or(o.Lanes, `{topics: ["*"], upstream: core}`), g.replicaSettings(n, o))
 	})
@@ -86,8 +86,8 @@ func StartUpstream(t testing.TB, network *netns.Network) (nameServer, broker str
 	config := harness.WriteConfigTB(t, "upstream", `
 roles: [namesrv, broker]
 data: %q
-namesrv: {listen: %q}
-broker: {listen: %q, namesrv: [%[2]q], flush: async, store: {segment: 16MiB}}
+namesrv: {listen: %q, anonymous: true}
+broker: {listen: %q, anonymous: true, namesrv: [%[2]q], flush: async, store: {segment: 16MiB}}
 `, t.TempDir(), nameServer, broker)
 	host.Launch(func() *harness.Child { return harness.LaunchTB(t, "upstream", config) })
 	return nameServer, broker

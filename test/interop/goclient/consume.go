@@ -19,7 +19,7 @@ import (
 func consume(o options) (err error) {
 	c, err := rocketmq.NewPushConsumer(consumer.WithNameServer([]string{o.namesrv}), consumer.WithGroupName(o.group),
 		consumer.WithInstance(o.instance), consumer.WithConsumeFromWhere(consumer.ConsumeFromFirstOffset),
-		consumer.WithConsumeGoroutineNums(1), consumer.WithCredentials(o.keys),
+		consumer.WithConsumeGoroutineNums(1), consumer.WithCredentials(o.keys), consumer.WithTls(o.tls),
 		consumer.WithConsumerOrder(o.orderly), consumer.WithMaxReconsumeTimes(int32(o.retries)))
 	if err != nil {
 		return err
