@@ -272,7 +272,7 @@ func (k *checker) brokerName(key, name string) {
 func (k *checker) tls(key string, t TLS) {
 	if (t.Cert == "") != (t.Key == "") {
 		k.failf(key, "want both cert and key, or neither")
-	} else if t.Cert == "" && t.RejectsPlainText() {
+	} else if t.Cert == "" && (t.Required || t.ClientCA != "") {
 		k.failf(key, "required and client_ca need cert and key")
 	}
 }

@@ -80,6 +80,14 @@ func TestConfigCheckListsEveryProblem(t *testing.T) {
 	}
 }
 
+func TestConfigCheckFailsForAListenerThatWouldRefuseOtherHosts(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "edge.yaml")
+	fixture.WriteFile(t, file, "sidecar.inputs.mqtt.listen: 0.0.0.0:1883\n")
+	call(t, nil, "config", "check", file).want(t, exitUsage, file+":1: sidecar.inputs.mqtt.listen", "sidecar.inputs.mqtt.anonymous: true")
+	call(t, nil, "config", "check", file, "--json").want(t, exitUsage, `"ok": false`)
+	call(t, []string{"SLUICE_SIDECAR_INPUTS_MQTT_ANONYMOUS=true"}, "config", "check", file).want(t, exitOK, "(roles")
+}
+
 func TestConfigShowReadsEnvironmentAndFileVariable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "sluice.yaml")
 	if err := os.WriteFile(file, []byte("data: /from-file\n"), 0o600); err != nil {

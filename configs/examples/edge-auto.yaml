@@ -5,8 +5,12 @@ cluster:
   # It stores no messages, so a small device on the same LAN is enough.
   witness: witness=192.168.1.23
 
-# The same file on all hosts: openssl rand -hex 32 > peer.key
-access: {peer_secret_file: /etc/sluice/peer.key}
+# The same two files on all hosts, each from: openssl rand -hex 32
+access:
+  peer_secret_file: /etc/sluice/peer.key
+  # The inputs listen on the LAN, so producers need a login. Add theirs with `sluice user create`.
+  authentication: true
+  admin: {user: admin, password_file: /etc/sluice/admin.secret}
 
 data: /var/lib/sluice
 
@@ -14,11 +18,5 @@ data: /var/lib/sluice
 admin: {listen: 127.0.0.1:9880}
 
 sidecar:
-  # The inputs listen on the LAN, so producers need a login.
-  inputs:
-    rocketmq:
-      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
-    http:
-      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
   upstreams:
     core: {namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}

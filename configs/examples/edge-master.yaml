@@ -6,19 +6,19 @@ data: /var/lib/sluice
 # Metrics, probes and the console. See docs/operate.md.
 admin: {listen: 127.0.0.1:9880}
 
-# The same file on both hosts: openssl rand -hex 32 > peer.key
-access: {peer_secret_file: /etc/sluice/peer.key}
+# The same two files on both hosts, each from: openssl rand -hex 32
+access:
+  peer_secret_file: /etc/sluice/peer.key
+  # The inputs listen on the LAN, so producers need a login. Add theirs with `sluice user create`.
+  authentication: true
+  admin: {user: admin, password_file: /etc/sluice/admin.secret}
 
 sidecar:
   # Keep the edge ID, the store, the upstreams and the routes the same on both hosts.
   edge_id: plant-7
   inputs:
-    rocketmq:
-      listen: 192.168.1.21:9800
-      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
-    http:
-      listen: 192.168.1.21:9801
-      users: [{user: line, password: "${file:/etc/sluice/line.secret}"}]
+    rocketmq: {listen: 192.168.1.21:9800}
+    http: {listen: 192.168.1.21:9801}
   upstreams:
     core: {namesrv: [namesrv-1.example.com:9876, namesrv-2.example.com:9876]}
   replication:
