@@ -15,6 +15,7 @@ var clientDependencies = []string{
 	module + "/client/internal/...",
 	module + "/client/rebalance",
 	module + "/internal/net/fdlimit",
+	module + "/internal/net/otherhosts",
 	module + "/internal/net/prelogin",
 	module + "/internal/net/rawsocket",
 	module + "/internal/rocketmq/errcode",

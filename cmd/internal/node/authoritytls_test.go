@@ -96,7 +96,7 @@ func TestHostsWithAnAuthorityUseTLSAmongThemselves(t *testing.T) {
 		} {
 			t.Log(c.name)
 			network := memnet.New()
-			tap := &wiretap{Network: hostOnLAN{network, "10.0.0.2"}}
+			tap := &wiretap{Network: sourcedNetwork{network, "10.0.0.2"}}
 			namesrv := nodetest.Start(t, network, t.TempDir(), append(c.namesrv, "roles=namesrv", "namesrv.listen=10.0.0.1:9876")...)
 			broker := nodetest.Start(t, tap, t.TempDir(), append(c.broker, "roles=broker", "broker.listen=10.0.0.2:10911", "broker.namesrv=10.0.0.1:9876")...)
 			code := ""
@@ -118,7 +118,7 @@ func TestACoreRejectsPlainTextOnlyFromOtherHosts(t *testing.T) {
 		authority, err := enroll.NewAuthority()
 		must(t, err)
 		network := memnet.New()
-		neighbour := hostOnLAN{network, "10.0.0.2"}
+		neighbour := sourcedNetwork{network, "10.0.0.2"}
 		core := nodetest.Start(t, network, t.TempDir(), withAuthority(t, authority, "roles=namesrv,broker", "namesrv.tls.required=true", "broker.tls.required=true",
 			"namesrv.listen=10.0.0.1:9876", "broker.listen=10.0.0.1:10911", "grpc.listen=10.0.0.1:8081")...)
 		time.Sleep(time.Second)
@@ -134,7 +134,7 @@ func TestACoreRejectsPlainTextOnlyFromOtherHosts(t *testing.T) {
 			}
 			must(t, ask(command))
 			must(t, ask(network))
-			must(t, ask(hostOnLAN{network, "10.0.0.1"}))
+			must(t, ask(sourcedNetwork{network, "10.0.0.1"}))
 		}
 		if err := visitGRPC(t, neighbour, core.Addr(node.BrokerGRPC)); err == nil || !strings.Contains(err.Error(), "broker.tls.required") {
 			t.Errorf("gRPC in plain text from another host gives %v, want a refusal that names the key", err)

@@ -74,7 +74,7 @@ func newGatewaySite(t *testing.T) *gatewaySite {
 }
 
 func (s *gatewaySite) gateway(port int) string {
-	return fmt.Sprintf("gateway={listen: '127.0.0.1:%d', tls: {cert: %q, key: %q}}", port, s.cert, s.key)
+	return fmt.Sprintf("gateway={listen: '127.0.0.1:%d', anonymous: true, tls: {cert: %q, key: %q}}", port, s.cert, s.key)
 }
 
 func (s *gatewaySite) startCore(settings ...string) *nodetest.Node {
@@ -173,7 +173,7 @@ func TestGatewaysSurviveTheFailOverOfTheirHost(t *testing.T) {
 func TestAGatewayBesideABrokerNeedsNoCredentialsForARemoteNameServer(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newGatewaySite(t)
-		nodetest.Start(t, s.network, t.TempDir(), "roles=namesrv")
+		nodetest.Start(t, s.network, t.TempDir(), "roles=namesrv", "namesrv.anonymous=true")
 		nodetest.Start(t, sourcedNetwork{s.network, "10.0.0.2"}, t.TempDir(), "roles=broker", "broker.namesrv=127.0.0.1:1,"+namesrvAddr, s.gateway(443))
 		post(t, s.network, s.startEdge(t.TempDir(), "wss://core.example.com"), "1")
 		awaitBodies(t, connect(t, client.Options{Network: s.network}), "demo", "1")

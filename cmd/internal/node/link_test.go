@@ -113,7 +113,7 @@ func TestALoopbackAddressFromARemoteCoreIsNamed(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		site := memnet.NewSite(time.Millisecond)
 		there, here := site.Boot(netip.MustParseAddr("10.0.0.2")), site.Boot(netip.MustParseAddr("10.0.0.1"))
-		nodetest.Start(t, there, t.TempDir(), "roles=namesrv,broker", "namesrv.listen=10.0.0.2:9876",
+		nodetest.Start(t, there, t.TempDir(), "roles=namesrv,broker", "namesrv.listen=10.0.0.2:9876", "namesrv.anonymous=true",
 			"broker={listen: '10.0.0.2:10911', advertise: '127.0.0.1:10911', namesrv: ['10.0.0.2:9876']}")
 		edge := nodetest.Start(t, here, t.TempDir(), "roles=sidecar", upstreamKey+"namesrv=10.0.0.2:9876",
 			"sidecar.inputs={rocketmq: {listen: '10.0.0.1:9800', vip_channel: false}, http: {listen: '10.0.0.1:9801'}}")

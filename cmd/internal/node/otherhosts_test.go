@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -27,16 +25,6 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
 )
-
-// A hostOnLAN dials from its own address.
-type hostOnLAN struct {
-	*memnet.Network
-	ip string
-}
-
-func (h hostOnLAN) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return h.DialFrom(ctx, netip.MustParseAddr(h.ip), address)
-}
 
 // A visit makes one request at an address, and returns why that was not served.
 type visit func(t *testing.T, from sockets.Network, address string) error
@@ -135,7 +123,7 @@ func TestAListenerWithoutALoginServesOnlyItsOwnHost(t *testing.T) {
 		t.Run(section, func(t *testing.T) {
 			fixture.Bubble(t, func(t *testing.T) {
 				network := memnet.New()
-				neighbour := hostOnLAN{network, "10.0.0.2"}
+				neighbour := sourcedNetwork{network, "10.0.0.2"}
 				key := section + ".anonymous"
 				data := t.TempDir()
 				file := data + "/sluice.yaml"
@@ -152,7 +140,7 @@ func TestAListenerWithoutALoginServesOnlyItsOwnHost(t *testing.T) {
 					if err := visit(t, neighbour, address); err == nil || !strings.Contains(err.Error(), key) {
 						t.Errorf("another host gets %v, want a refusal that names %s", err, key)
 					}
-					must(t, visit(t, hostOnLAN{network, "10.0.0.1"}, address))
+					must(t, visit(t, sourcedNetwork{network, "10.0.0.1"}, address))
 				}
 
 				if section == "admin" { // it is there for probes and metrics
@@ -178,7 +166,7 @@ func TestAListenerWithoutALoginServesOnlyItsOwnHost(t *testing.T) {
 func TestOtherHostsGetProbesAndMetricsWithoutALogin(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
-		neighbour := hostOnLAN{network, "10.0.0.2"}
+		neighbour := sourcedNetwork{network, "10.0.0.2"}
 		n := nodetest.Start(t, network, t.TempDir(), "admin.listen=10.0.0.1:9880", "sidecar.inputs.http.listen=10.0.0.1:9801", "sidecar.inputs.http.relay_topic=logs")
 		time.Sleep(time.Minute)
 		for _, address := range []string{n.Addr(node.Admin), n.Addr(node.SidecarHTTP)} {
@@ -214,7 +202,7 @@ func TestAnOpenConnectionIsRefusedWhenItsListenerLosesItsLogin(t *testing.T) {
 		o.Loader.File = data + "/sluice.yaml"
 		fixture.WriteFile(t, o.Loader.File, "sidecar.inputs.rocketmq.users: [{user: till, password: secret}]")
 		n := nodetest.StartWith(t, o)
-		c := signedClient(t, hostOnLAN{network, "10.0.0.2"}, address, "till", "secret")
+		c := signedClient(t, sourcedNetwork{network, "10.0.0.2"}, address, "till", "secret")
 		must(t, storeMessage(t.Context(), c, address, "demo"))
 
 		fixture.WriteFile(t, o.Loader.File, "sidecar.inputs.rocketmq.users: []")
@@ -240,7 +228,7 @@ func TestASidecarKeepsItsBacklogForAListenerThatRefusesIt(t *testing.T) {
 				o.Loader.File = data + "/sluice.yaml"
 				fixture.WriteFile(t, o.Loader.File, "{}")
 				hub := nodetest.StartWith(t, o)
-				edge := nodetest.Start(t, hostOnLAN{network, "10.0.0.2"}, t.TempDir(), "roles=sidecar", "sidecar.upstreams={core: "+upstream+"}",
+				edge := nodetest.Start(t, sourcedNetwork{network, "10.0.0.2"}, t.TempDir(), "roles=sidecar", "sidecar.upstreams={core: "+upstream+"}",
 					"sidecar.inputs.rocketmq.listen=", "sidecar.inputs.http.listen=127.0.0.1:19801")
 				post(t, network, edge, "one", "two")
 				time.Sleep(10 * time.Minute)
