@@ -51,7 +51,6 @@ var neighbours = map[string][]string{
 	"internal/fleet/edgecommands":         {"internal/fleet"},
 	"internal/apps/session":               {"sidecar/ingest"},
 	"internal/apps/workqueue":             {"internal/apps/session"},
-	"internal/net/httpguard":              {"broker/access"},
 	"internal/rocketmq/queueepoch":        {"protocol/..."},
 	"internal/observe/metrics/exposition": {"internal/observe/metrics", "internal/observe/version"},
 	"internal/observe/health":             {"internal/sched/longlock", "internal/observe/metrics", "protocol"},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/protocol"
@@ -26,7 +27,7 @@ var errUnverifiedGateway = protocol.Errorf(protocol.NoPermission,
 // local. A client behind a proxy on that host may be anywhere.
 func Distant(client netip.AddrPort, local netip.Addr) netip.AddrPort {
 	addr := client.Addr().Unmap().WithZone("")
-	if !addr.IsValid() || IsNear(addr, local) {
+	if !addr.IsValid() || otherhosts.IsNear(addr, local) {
 		addr = netip.IPv4Unspecified()
 	}
 	return netip.AddrPortFrom(addr, client.Port())

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
@@ -54,7 +55,7 @@ type signer struct {
 func (c *Control) Guard(conn *remoting.Conn) remoting.Guard {
 	from := conn.RemoteAddr().Addr()
 	g := &guard{control: c, conn: conn, from: from, logins: LoginsOf(conn)}
-	g.near.Store(IsNear(from, conn.LocalAddr().Addr()))
+	g.near.Store(otherhosts.IsNear(from, conn.LocalAddr().Addr()))
 	g.account = sync.OnceValue(func() error { return checkAccount(conn.Socket()) })
 	return g
 }
@@ -73,12 +74,6 @@ func countDenial(conn *remoting.Conn) {
 	if g, ok := conn.Guard().(*guard); ok && g.denied != nil {
 		g.denied()
 	}
-}
-
-// IsNear reports whether a connection comes from this host: from loopback, or from the very
-// address that it goes to, which the kernel takes from no other host.
-func IsNear(remote, local netip.Addr) bool {
-	return remote.IsLoopback() || remote.IsValid() && remote == local
 }
 
 // Admit implements remoting.Guard.

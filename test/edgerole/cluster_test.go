@@ -26,17 +26,26 @@ func startCluster(t *testing.T) *core {
 	var err error
 	c.authority, err = enroll.NewAuthority()
 	fixture.Must(t, err)
-	file := filepath.Join(t.TempDir(), "authority.pem")
-	fixture.WriteFile(t, file, string(c.authority.PEM()))
-	nodetest.Start(t, c.host, t.TempDir(), secured, "roles=[namesrv]", "namesrv.listen="+nameServer)
+	nodetest.Start(t, c.host, t.TempDir(), secured, c.authorityKey(), "roles=[namesrv]", "namesrv.listen="+nameServer)
 	c.startSecondGroup()
-	c.settings = []string{"roles=[broker]", "gateway.listen=" + gatewayAddress, "gateway.authority=" + file}
+	c.settings = []string{"roles=[broker]", "gateway.listen=" + gatewayAddress, c.authorityKey()}
 	c.start()
 	return c
 }
 
+// authorityKey returns the setting that gives a host a copy of the authority, if the core has one.
+func (c *core) authorityKey() string {
+	if c.authority == nil {
+		return "gateway.authority="
+	}
+	file := filepath.Join(c.t.TempDir(), "authority.pem")
+	fixture.WriteFile(c.t, file, string(c.authority.PEM()))
+	return "gateway.authority=" + file
+}
+
 func (c *core) startSecondGroup() {
-	c.second = nodetest.Start(c.t, c.host, c.t.TempDir(), secured, "roles=[broker]", "broker.name=broker-b", "broker.listen="+secondBroker, "broker.namesrv=["+nameServer+"]")
+	c.second = nodetest.Start(c.t, c.host, c.t.TempDir(), secured, c.authorityKey(),
+		"roles=[broker]", "broker.name=broker-b", "broker.listen="+secondBroker, "broker.namesrv=["+nameServer+"]")
 	time.Sleep(time.Second) // it registers
 }
 

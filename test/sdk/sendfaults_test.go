@@ -49,7 +49,7 @@ func withSite(t *testing.T, registered int, test func(*testing.T, *site)) {
 		}
 		s.clients = s.net.Boot(siteIP(clientHost))
 		for i := 2; i < 4; i++ {
-			nodetest.Start(t, s.hosts[i], t.TempDir(), "roles=[namesrv]", "namesrv.listen="+siteAddr(i), remoteOperators)
+			nodetest.Start(t, s.hosts[i], t.TempDir(), "roles=[namesrv]", "namesrv.listen="+siteAddr(i), "namesrv.anonymous=true", remoteOperators)
 		}
 		c := s.connect()
 		for i := range s.nodes {
@@ -70,7 +70,7 @@ func (s *site) startBroker(i, registered int) {
 		names += ", " + siteAddr(3)
 	}
 	s.nodes[i] = nodetest.Start(s.T, s.hosts[i], s.dirs[i], "roles=[broker]", "broker.name="+siteBrokers[i], "broker.store.index=true",
-		"broker.listen="+siteAddr(i), "broker.namesrv=["+names+"]", remoteOperators)
+		"broker.listen="+siteAddr(i), "broker.anonymous=true", "broker.namesrv=["+names+"]", remoteOperators)
 }
 
 func (s *site) connect() *client.Client {

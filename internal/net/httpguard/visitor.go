@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/net/throttle"
 	"github.com/sluicemq/sluice/sockets"
@@ -45,7 +45,7 @@ func WithVisitor(ctx context.Context, conn net.Conn) context.Context {
 		v.Conn, v.Login = v.tracked.Conn, v.tracked.login
 	}
 	v.Addr, v.Peer = sockets.AddrPort(v.Conn.RemoteAddr()), sockets.PeerOf(v.Conn)
-	v.Near = access.IsNear(v.Addr.Addr(), sockets.AddrPort(v.Conn.LocalAddr()).Addr())
+	v.Near = !otherhosts.IsRemote(v.Conn)
 	v.Tries = throttle.NewClient(ctx, v.Addr.Addr())
 	return context.WithValue(ctx, visitorKey{}, v)
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -61,7 +62,7 @@ type session struct {
 // newSession returns the session of a client, or a shared session if shared is nil.
 func newSession(c *call, client identity, shared *session) *session {
 	s := &session{
-		identity: client, o: &c.o, from: c.conn.remote, near: access.IsNear(c.conn.remote.Addr(), c.conn.local.Addr()), language: c.language(),
+		identity: client, o: &c.o, from: c.conn.remote, near: otherhosts.IsNear(c.conn.remote.Addr(), c.conn.local.Addr()), language: c.language(),
 		table: &c.sessions,
 	}
 	if shared == nil {
