@@ -21,6 +21,12 @@ func (s *scenario) relayRequests() {
 		s.record(e.http, http.StatusOK, method+relay+"/_bulk", "{}\n")
 	}
 	s.request(e.http, http.StatusNoContent, "GET"+relay+"/ping", "")
+
+	unlisted := http.StatusOK
+	if s.version == current { // the changelog has this break
+		unlisted = http.StatusServiceUnavailable
+	}
+	s.request(e.http, unlisted, "PUT"+relay, "text")
 }
 
 // fillEdge observes an edge with a downlink of several topics, then with a bundle, and then with a compressed backlog.
