@@ -60,6 +60,17 @@ func (c *Config) UsesAuthority() bool {
 	return c.Gateway.Authority != "" && (c.Has(RoleNamesrv) || c.Has(RoleBroker))
 }
 
+// warnOfPlainText adds a note for each port of a core with an authority that takes plain text from other hosts by default.
+func (c *Config) warnOfPlainText() {
+	for _, role := range []string{RoleNamesrv, RoleBroker} {
+		key := role + ".tls.required"
+		isPublic := isRemote(*listen.Value[string](c, role+".listen"))
+		if c.UsesAuthority() && c.Has(role) && isPublic && !c.given(key) && !listen.Value[TLS](c, role+".tls").RejectsPlainText() {
+			c.notes = append(c.notes, c.ProblemAt(role+".listen", "other hosts may use plain text; once all of them use TLS, set "+key+": true").String())
+		}
+	}
+}
+
 // ClosedListeners returns a problem for each listener that other hosts can reach, but that does not serve them.
 // The configuration is valid all the same, so that an edge that was upgraded without a check goes on forwarding.
 func (c *Config) ClosedListeners() (closed Problems) {

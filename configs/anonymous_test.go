@@ -86,3 +86,21 @@ func TestRequiredTLSNeedsACertificateOrAnAuthority(t *testing.T) {
 		}
 	}
 }
+
+func TestACoreWithAnAuthorityNotesPlainTextFromOtherHosts(t *testing.T) {
+	const core = "roles: [namesrv]\ngateway: {authority: a.pem}\naccess.authentication: true\n"
+	for text, want := range map[string]bool{
+		"namesrv: {listen: 0.0.0.0:9876}":                         true,
+		"namesrv: {listen: 0.0.0.0:9876, tls: {required: true}}":  false,
+		"namesrv: {listen: 0.0.0.0:9876, tls: {required: false}}": false,
+		"namesrv: {listen: 127.0.0.1:9876}":                       false,
+	} {
+		c, err := Loader{Outside: true}.Parse([]byte(core + text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(strings.Join(c.Notes(), "\n"), "namesrv.tls.required"); got != want {
+			t.Errorf("%s has the notes %q, want one about plain text: %t", text, c.Notes(), want)
+		}
+	}
+}

@@ -168,6 +168,7 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	c.addCommandDownlink()
 	c.warnOfUnusedSections(isBrokerConf(l.File))
 	c.warnOfLoopback(isBrokerConf(l.File))
+	c.warnOfPlainText()
 	c.warnOfReplication()
 	c.warnOfController()
 	c.warnOfDownlinks()

@@ -1,16 +1,24 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/client/admin"
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sockets"
 )
 
 const copyAuthority = "If the core has more hosts, copy %s to each."
@@ -51,8 +59,9 @@ func newAuthorityRetire(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retire",
 		Short: "Stop trusting the former authorities",
-		Long: `Remove the former authorities from the file of gateway.authority. This fails while an edge has not moved to the
-current one: wait for it, or revoke it. Credentials files from before the rotation stop working, which is not checked.`,
+		Long: `Remove the former authorities from the file of gateway.authority. This fails while a running host of the core lacks
+the rotated file, or an edge has not moved to the current authority: wait for that edge, or revoke it.
+Credentials files from before the rotation stop working, which is not checked.`,
 		Example: "  sluice authority retire -c core.yaml",
 		Args:    cobra.NoArgs,
 	}
@@ -67,13 +76,54 @@ current one: wait for it, or revoke it. Credentials files from before the rotati
 			return fmt.Errorf("%s has no former authority; run 'sluice authority rotate' first", c.Gateway.Authority)
 		}
 		if !*force {
-			if err := r.with(cmd, func(ctx context.Context, c *client.Client) error { return checkEdgesMoved(ctx, c, authority) }); err != nil {
+			err := r.with(cmd, func(ctx context.Context, c *client.Client) error {
+				return cmp.Or(checkHostsMoved(ctx, c, authority, r.timeout), checkEdgesMoved(ctx, c, authority))
+			})
+			if err != nil {
 				return err
 			}
 		}
 		return saveAuthority(cmd, *asJSON, c, authority.Retire(), "retired. "+copyAuthority)
 	}
 	return cmd
+}
+
+// checkHostsMoved returns an error if a running name server or broker has not got the rotated file. After the
+// retirement, the core's other hosts would no longer trust it.
+func checkHostsMoved(ctx context.Context, c *client.Client, authority *enroll.Authority, timeout time.Duration) error {
+	cluster, err := admin.Cluster(ctx, c)
+	if err != nil {
+		return err
+	}
+	servers := c.NameServers()
+	for _, broker := range cluster.BrokerAddrTable {
+		servers = slices.AppendSeq(servers, maps.Values(broker.BrokerAddrs))
+	}
+	outdated := slices.DeleteFunc(servers, func(address string) bool {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return !keepsFormerAuthority(ctx, address, authority)
+	})
+	if len(outdated) == 0 {
+		return nil
+	}
+	slices.Sort(outdated)
+	return fmt.Errorf("servers that still have a former authority: %s; copy the file of gateway.authority to their hosts first", strings.Join(outdated, ", "))
+}
+
+// keepsFormerAuthority reports whether a server shows a former authority until ctx ends. It may be about to read a new file.
+// One that is down names the cause when it returns.
+func keepsFormerAuthority(ctx context.Context, address string, authority *enroll.Authority) (former bool) {
+	for {
+		shown, err := certs.HasFormerAuthority(ctx, sockets.OrSystem(nil), address, authority)
+		if err != nil {
+			return former
+		}
+		former = shown
+		if !former || !wake.Sleep(ctx, 100*time.Millisecond) {
+			return former
+		}
+	}
 }
 
 func checkEdgesMoved(ctx context.Context, c *client.Client, authority *enroll.Authority) error {

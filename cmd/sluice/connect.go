@@ -233,7 +233,10 @@ func (r *reach) explain(err error, addresses []string) error {
 	switch {
 	case r.established, errcode.ReasonOf(err) == errcode.OtherHost, errors.Is(err, errPlainPassword):
 	case !r.signs && r.local.process != nil && errcode.Is(err, protocol.NoPermission):
-		const advice = "give -c with the server's configuration or a credentials file, or --access-key and --secret-key-file"
+		advice := "give -c with the server's configuration or a credentials file, or --access-key and --secret-key-file"
+		if r.local.process.named() {
+			advice = "give --access-key and --secret-key-file, because the configuration has no access.admin"
+		}
 		if errcode.ReasonOf(err) == errcode.LoginRejected && !r.verbose {
 			return plainError{"the server needs a login (NO_PERMISSION); " + advice, err}
 		}

@@ -122,7 +122,7 @@ func coreFiles(ctx context.Context, c setup, dataID string, addresses, members [
 	secret := func() []byte { return []byte(rand.Text() + rand.Text() + "\n") }
 	layout, peers := "roles: [namesrv, broker] # on loopback", ""
 	text := fmt.Sprintf(`data: %s
-data_id: %s # the core starts only on the directory with this id
+data_id: %s # a directory with another id is refused, and so is an empty one unless a replica can fill it
 
 gateway:
   listen: %s

@@ -83,7 +83,8 @@ func choosePassword(ctx context.Context, a *clusteradmin.Admin, file, user, give
 
 func writeCredentials(file string, contact node.Contact, user, password string) (o client.Options, err error) {
 	if contact.Authority == "" {
-		return o, usagef("--out needs a core whose certificates come from gateway.authority; give -c the file that 'sluice init' has written")
+		return o, usagef("--out needs a core whose certificates come from gateway.authority; give -c the file that 'sluice init' has written. " +
+			"If the core has its own tls.cert, leave out --out, and give applications your CA")
 	}
 	authority, err := certs.LoadAuthority(contact.Authority)
 	if err != nil {

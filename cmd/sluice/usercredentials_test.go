@@ -76,13 +76,20 @@ func TestCredentialsWorkAtALoneNameServerAndTwoBrokerGroups(t *testing.T) {
 	failsWithoutChange(t, dir, exitFailure, "no credentials of user other", "user", "create", "other", "--out", file, "-c", core)
 	failsWithoutChange(t, dir, exitUsage, "", "user", "create", "other", "--send", "a*b", "--out", file+"2", "-c", core)
 
+	// One host has its own copy of the authority, which the rotation does not reach.
+	authority, copied := filepath.Join(filepath.Dir(core), "authority.pem"), filepath.Join(t.TempDir(), "authority.pem")
+	copyAuthority := func() { fixture.WriteFile(t, copied, filesIn(t, filepath.Dir(core))[authority]) }
+	copyAuthority()
+	addGroup("distant", "gateway.authority="+copied)
 	call(t, nil, "authority", "rotate", "-c", core).want(t, exitOK, "credentials")
+	call(t, nil, "authority", "retire", "-c", core).want(t, exitFailure, "copy the file")
+	copyAuthority()
 	run(core, "authority retire").want(t, exitOK, "retired")
 	await(file, "send orders hello", "up-to-date credentials file")
 	await(core, create, "wrote")
 	run(file, "send orders hello").want(t, exitOK, "SEND_OK")
 
-	addGroup("third", "gateway.authority="+filepath.Join(dir, "missing"))
+	addGroup("third", "gateway.authority=", "namesrv.tls.required=false", "broker.tls.required=false")
 	run(core, create).want(t, exitFailure, "the same gateway.authority")
 }
 

@@ -18,6 +18,9 @@ import (
 var ownPath = regexp.MustCompile(`(?i)^/+((v\d+/+)?(topics?|status)|console|relay)(/|$)|^/+(healthz?|readyz?|metrics)/*$|` +
 	`(^/+v\d+/([^/]*/){0,2}|/topics?/[^/]+/)(messages?|relay)(/|$)`)
 
+// relaySubtree matches the paths that mountRelay serves.
+var relaySubtree = regexp.MustCompile(`^/v1/topics/[^/]+/relay(/|$)`)
+
 func (d *Door) mountRelay() {
 	const path = " /v1/topics/{topic}/relay"
 	relay := withShipperLogin(d.aboutTopic(d.postWith(relayFormatOf)))

@@ -27,9 +27,12 @@ func (d *Door) mayWatch(r *http.Request) error {
 func (d *Door) refuseOtherHost(w http.ResponseWriter, r *http.Request, err *protocol.Error) {
 	d.ingest.CountDenial()
 	d.record(r, err)
-	if fromSidecar(r) { // after 401 it keeps its messages, and slows down
+	switch {
+	case fromSidecar(r): // after 401 it keeps its messages, and slows down
 		refuse(w, r, &statusError{http.StatusUnauthorized, err})
-		return
+	case d.o.Core == nil && relaySubtree.MatchString(d.withRelayTopic(r).URL.Path): // a shipper drops its data after 403
+		refuse(w, r, &protocol.Error{Code: protocol.ServiceNotAvailable, Remark: err.Remark, Reason: err.Reason})
+	default:
+		refuse(w, r, err)
 	}
-	refuse(w, r, err)
 }

@@ -18,9 +18,6 @@ import (
 	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
-// coreProtocol is the name in a handshake (ALPN) by which a host of the core asks for the authority's certificate.
-const coreProtocol = "sluice-core"
-
 // LoadAuthority reads the file of gateway.authority.
 func LoadAuthority(file string) (*enroll.Authority, error) {
 	text, err := textfile.Read(file)
@@ -78,16 +75,6 @@ func (f *AuthorityFile) ServerConfig(own *tls.Config) *tls.Config {
 		return f.certificate.Load(), nil
 	}
 	return config
-}
-
-// verify checks that a server is a host of the core. Its name does not matter, because only a holder of the
-// authority's key can make such a certificate.
-func (f *AuthorityFile) verify(chain []*x509.Certificate) error {
-	_, err := chain[0].Verify(x509.VerifyOptions{Roots: f.roots.Load(), Intermediates: poolOf(chain[1:])})
-	if err != nil {
-		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
-	}
-	return nil
 }
 
 // Run reloads the file whenever it changes, until ctx ends.

@@ -89,12 +89,13 @@ func (n clusterNetwork) Dial(ctx context.Context, address string) (net.Conn, err
 	}
 	var config *tls.Config
 	cause := "this node requires TLS within its cluster"
+	onLoopback := sockets.AddrPort(socket.RemoteAddr()).Addr().IsLoopback()
 	switch {
-	case section.RejectsPlainText():
-		config, err = n.ownConfig(section.TLS, host)
-	case section.Authority != "" && !sockets.AddrPort(socket.RemoteAddr()).Addr().IsLoopback():
+	case section.Authority != "" && !onLoopback:
 		config, err = n.authorityConfig(section.TLS, host)
 		cause = "every host of this core needs the same gateway.authority for TLS"
+	case section.RejectsPlainText():
+		config, err = n.ownConfig(section.TLS, host)
 	default:
 		return socket, nil
 	}
@@ -134,7 +135,7 @@ func (n clusterNetwork) authorityConfig(section configs.TLS, host string) (*tls.
 	verifyOwn := config.VerifyConnection
 	config.NextProtos = []string{coreProtocol}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		err := authority.verify(state.PeerCertificates)
+		err := verifyMember(state.PeerCertificates, authority.roots.Load())
 		if err != nil && verifyOwn != nil {
 			return verifyOwn(state)
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/certs"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -88,6 +89,8 @@ func TestHostsWithAnAuthorityUseTLSAmongThemselves(t *testing.T) {
 			{"the client has retired the former one", withAuthority(t, second), withAuthority(t, second.Retire()), ""},
 			{"the server has its own certificate", withAuthority(t, first, "namesrv.tls="+own), withAuthority(t, first), ""},
 			{"the client has its own certificate", withAuthority(t, first), withAuthority(t, first, "broker.tls="+own), ""},
+			{"the client requires its own certificate", withAuthority(t, first, required), withAuthority(t, first, "broker.tls="+own, "broker.tls.required=true"), ""},
+			{"the server requires its own certificate", withAuthority(t, first, "namesrv.tls="+own, required), withAuthority(t, first), ""},
 			{"the server has only its own", []string{"namesrv.tls=" + own, "namesrv.anonymous=true", "access.unsigned_remote_operators=true"},
 				withAuthority(t, first, "broker.tls="+own), ""},
 			{"the server's is retired", withAuthority(t, first), withAuthority(t, second.Retire()), "gateway.authority"},
@@ -109,6 +112,30 @@ func TestHostsWithAnAuthorityUseTLSAmongThemselves(t *testing.T) {
 			}
 			broker.Stop()
 			namesrv.Stop()
+		}
+	})
+}
+
+func TestAHostWithAFormerAuthorityIsFound(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		former, err := enroll.NewAuthority()
+		must(t, err)
+		current, err := former.Rotate()
+		must(t, err)
+		for name, c := range map[string]struct {
+			settings []string
+			want     bool
+		}{
+			"former":  {withAuthority(t, former), true},
+			"current": {withAuthority(t, current), false},
+			"none":    {nil, false},
+		} {
+			network := memnet.New()
+			n := nodetest.Start(t, network, t.TempDir(), append(c.settings, "roles=namesrv")...)
+			got, err := certs.HasFormerAuthority(t.Context(), network, n.Addr(node.Namesrv), current)
+			if err != nil || got != c.want {
+				t.Errorf("a host with the authority %s has a former one: %t, %v; want %t", name, got, err, c.want)
+			}
 		}
 	})
 }

@@ -182,12 +182,26 @@ func TestOtherHostsGetProbesAndMetricsWithoutALogin(t *testing.T) {
 				{http.MethodGet, "/v1/status", http.StatusForbidden, true},
 				{http.MethodGet, "/console/", http.StatusForbidden, true},
 				{http.MethodGet, "/v1/topics/demo/events", http.StatusForbidden, true},
-				{http.MethodPost, "/write", http.StatusForbidden, true},
+				{http.MethodPost, "/v1/topics/demo/messages", http.StatusForbidden, true},
 			} {
 				status, body := requestFrom(t, neighbour, address, c.method, c.path)
 				if status != c.status || (body != "") != c.hasBody {
 					t.Errorf("%s %s at %s gets %d %.100q, want %d and a body: %t", c.method, c.path, address, status, body, c.status, c.hasBody)
 				}
+			}
+		}
+	})
+}
+
+func TestARefusedShipperIsToldToRepeatItsRequest(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		const address = "10.0.0.1:9801"
+		network := memnet.New()
+		nodetest.Start(t, network, t.TempDir(), "sidecar.inputs.http.listen="+address, "sidecar.inputs.http.relay_topic=logs")
+		for _, path := range []string{"/write", "/v1/topics/metrics/relay/api/v1/write"} {
+			status, body := requestFrom(t, sourcedNetwork{network, "10.0.0.2"}, address, http.MethodPost, path)
+			if status != http.StatusServiceUnavailable || !strings.Contains(body, "sidecar.inputs.http.anonymous") {
+				t.Errorf("POST %s gets %d %q, want 503 with the key", path, status, body)
 			}
 		}
 	})

@@ -11,8 +11,11 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/internal/text/shell"
 	"github.com/sluicemq/sluice/spool/segment"
 )
+
+const ownerName = "owner.json"
 
 // An owner is the content of owner.json, which each role has in its directory.
 type owner struct {
@@ -26,7 +29,7 @@ func (n *Node) ownerFile(c *configs.Config, role string) (string, *state.File) {
 	if role == configs.RoleBroker || role == configs.RoleSidecar {
 		dir, fsys = StoreDir(c, role), cmp.Or(n.options.FS, fsys)
 	}
-	return dir, state.NewFileWithDir(fsys, filepath.Join(dir, "owner.json"), n.log)
+	return dir, state.NewFileWithDir(fsys, filepath.Join(dir, ownerName), n.log)
 }
 
 // admitData returns an error if the data belongs to another configuration, and then has created nothing. Otherwise it
@@ -39,10 +42,31 @@ func (n *Node) admitData(c *configs.Config) error {
 			}
 		}
 	}
+	if err := n.checkNeighbours(c); err != nil {
+		return err
+	}
 	if err := checkDataID(c); err != nil || c.DataID == "" {
 		return err
 	}
 	return ClaimData(c)
+}
+
+// checkNeighbours returns an error if a node without a file would begin the default data directory beside that of a file. Its user has
+// then forgotten -c, and it would take the ports of that configuration, and keep its producers' messages.
+func (n *Node) checkNeighbours(c *configs.Config) error {
+	if n.options.Loader.File != "" || c.Sets("data") || exists(c.Data) {
+		return nil
+	}
+	records, _ := filepath.Glob(filepath.Join("*", "*", ownerName)) // the pattern is valid
+	for _, record := range records {
+		var last owner
+		text, _ := os.ReadFile(record) // one that cannot be read names no file
+		if json.Unmarshal(text, &last) == nil && exists(last.File) {
+			return fmt.Errorf("this directory has the data of %s, but no configuration is named; give -c %s, or --data %s to begin with built-in settings",
+				last.File, shell.Quote(last.File), c.Data)
+		}
+	}
+	return nil
 }
 
 // checkOwner returns an error if a node that was given no file would open a role's data with other settings than its file's.

@@ -75,6 +75,18 @@ func TestDataThatAFileHasRunNeedsAFile(t *testing.T) {
 	}
 }
 
+func TestBuiltInSettingsDoNotBeginBesideTheDataOfAFile(t *testing.T) {
+	fixture.Slow(t)
+	dir := t.TempDir()
+	t.Chdir(dir)
+	fixture.Bubble(t, func(t *testing.T) {
+		own := withFile(t, "shop", "roles: sidecar")
+		nodetest.StartWith(t, own).Stop()
+		wantRefusal(t, node.Options{Network: memnet.New()}, dir, "-c "+own.Loader.File)
+		nodetest.Start(t, memnet.New(), "sluice-data")
+	})
+}
+
 func TestDataOfAnEarlierReleaseShowsItsConfiguration(t *testing.T) {
 	fixture.Slow(t)
 	for _, tt := range []struct {

@@ -103,7 +103,10 @@ func TestBackupOfOneHostRestoresAnother(t *testing.T) {
 		must(t, os.RemoveAll(c.hosts[2].Config().Data))
 		c.promoteByHand(restored)
 		startDeclared(c.hosts[1:]...)
-		awaitElected(t, c.hosts...)
+		first, _ := awaitElected(t, c.hosts...)
+		if slaves := first.Replica().Status().Slaves; len(slaves) != 2 {
+			t.Errorf("the master lists the slaves %+v, want the two others", slaves)
+		}
 		restored.Stop()
 		master, _ := awaitElected(t, c.hosts[1:]...)
 		awaitBodies(t, c.connect(master), "orders", "1", "2")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -123,6 +124,8 @@ func (r *Replica) open() (err error) {
 		m.Role, m.Configured = r.o.Role, r.o.Role
 	}
 	m.Promotable = m.Promotable && !m.Dispensable
+	// The backup of another replica lists this one.
+	m.Peers = slices.DeleteFunc(slices.Clone(m.Peers), func(p wire.Peer) bool { return p.ID == r.o.ID })
 	if r.o.Role == Auto {
 		if r.elections, err = newElections(r); err != nil {
 			return err

@@ -30,7 +30,7 @@ var (
 		Fix: "Start the missing replica or controller, or correct the setting that the status names."}
 	// settingsDiffer is reported when configuration keys, or the contents of secret files, differ between the replicas.
 	settingsDiffer = health.Kind{Code: "settings-differ", Severity: health.Degraded,
-		Fix: "Give the keys the same values on all replicas, and reload or restart."}
+		Fix: "Give the keys the same values, and their files the same content, on all replicas. Then reload or restart."}
 	// clocksDiffer is reported when the replicas' clocks are a minute or more apart.
 	clocksDiffer = health.Kind{Code: "clocks-differ", Severity: health.Degraded, Fix: "Synchronize the clocks of the replicas."}
 )
