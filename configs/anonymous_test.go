@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -101,6 +102,17 @@ func TestACoreWithAnAuthorityNotesPlainTextFromOtherHosts(t *testing.T) {
 		}
 		if got := strings.Contains(strings.Join(c.Notes(), "\n"), "namesrv.tls.required"); got != want {
 			t.Errorf("%s has the notes %q, want one about plain text: %t", text, c.Notes(), want)
+		}
+	}
+}
+
+func TestExamplesGiveOtherHostsALogin(t *testing.T) {
+	files, err := filepath.Glob("examples/*.yaml")
+	must(t, err)
+	for _, file := range append(files, "../systemd/sluice.yaml") {
+		c := load(t, Loader{File: file, Outside: true})
+		if closed := c.ClosedListeners(); len(closed) > 0 {
+			t.Errorf("got %v, want no listener that refuses other hosts", closed)
 		}
 	}
 }

@@ -153,9 +153,14 @@ func TestBrokerConfAliases(t *testing.T) {
 
 func TestReleasedExamples(t *testing.T) {
 	t.Parallel()
+	// The changelog's step for the examples that listen beyond loopback without a login.
+	var upgradeStep []string
+	for _, listener := range []string{"NAMESRV", "BROKER", "SIDECAR_INPUTS_ROCKETMQ", "SIDECAR_INPUTS_HTTP"} {
+		upgradeStep = append(upgradeStep, "SLUICE_"+listener+"_ANONYMOUS=true")
+	}
 	for _, file := range releasedExamples(t) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			current.run(t, "config", "check", file)
+			current.runWithEnv(t, upgradeStep, "config", "check", file)
 			compareConfig(t, nil, "-c", file)
 		})
 	}

@@ -37,7 +37,7 @@ func run(t *testing.T, test func(*testing.T, *cluster), settings ...string) {
 	t.Helper()
 	fixture.Bubble(t, func(t *testing.T) {
 		c := &cluster{t: t, network: memnet.New()}
-		c.node = c.start(append([]string{"roles=namesrv,broker", "grpc.listen=" + endpoint}, settings...)...)
+		c.node = c.start(append([]string{"roles=namesrv,broker", "grpc.listen=" + endpoint, "grpc.anonymous=true"}, settings...)...)
 		c.Client = c.newClient()
 		test(t, c)
 	})

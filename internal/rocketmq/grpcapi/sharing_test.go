@@ -101,7 +101,7 @@ func TestIdleProducersShareLookupsAndConnections(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		counts := &countingNetwork{Network: memnet.New()}
 		c := &cluster{t: t, network: counts.Network}
-		c.node = nodetest.Start(t, counts, t.TempDir(), "roles=namesrv,broker", "grpc.listen="+endpoint)
+		c.node = nodetest.Start(t, counts, t.TempDir(), "roles=namesrv,broker", "grpc.listen="+endpoint, "grpc.anonymous=true")
 		c.startBrokerB()
 		c.createTopic("t", 1, "", brokerA, brokerB)
 		open, lookups := counts.open.Load(), counts.lookups.Load()
