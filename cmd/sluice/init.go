@@ -122,7 +122,7 @@ func coreFiles(ctx context.Context, c setup, dataID string, addresses, members [
 	secret := func() []byte { return []byte(rand.Text() + rand.Text() + "\n") }
 	layout, peers := "roles: [namesrv, broker] # on loopback", ""
 	text := fmt.Sprintf(`data: %s
-data_id: %s # a directory with another id is refused, and so is an empty one unless a replica can fill it
+data_id: %s # the core refuses a directory without this id, but a replica may start empty
 
 gateway:
   listen: %s

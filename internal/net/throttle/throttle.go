@@ -35,7 +35,8 @@ type Client struct {
 
 // NewClient returns the Client for a connection from an address. Its waits end with ctx.
 func NewClient(ctx context.Context, from netip.Addr) *Client {
-	if from = from.Unmap(); from.IsLoopback() { // any local process can choose among 127.0.0.0/8
+	from = from.Unmap()
+	if from.IsLoopback() { // any local process can choose among 127.0.0.0/8
 		from = netip.IPv6Loopback()
 	}
 	network, _ := from.Prefix(min(from.BitLen(), 64)) // the length is valid

@@ -56,6 +56,7 @@ func (c *call) inSession(serve func(*call) error) (err error) {
 		return failf(rmqv2.Code_TOO_MANY_REQUESTS, "%d calls are in flight, as many as may be; try again in a second", maxCalls)
 	}
 	if denied := c.o.OtherHosts.Check(c.conn.encrypted); denied != nil && otherhosts.IsRemote(c.conn.socket) {
+		c.rejections.Do(func() { c.o.Logger.Warn("request refused", "from", c.conn.remote.Addr(), "reason", denied.Remark) }) // SDKs hide the text
 		return denied
 	}
 	client, err := c.identify()
