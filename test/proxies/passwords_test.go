@@ -3,6 +3,7 @@
 package proxies
 
 import (
+	"context"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -22,7 +23,13 @@ func TestAPasswordReachesAnotherHostInPlainTextOnlyWithAFlag(t *testing.T) {
 	address := server.Addr(9876)
 	config := harness.WriteConfig(t, "namesrv", "roles: [namesrv]\ndata: %q\nnamesrv: {listen: %q}\naccess: {authentication: true, admin: {user: admin, password_file: %q}}",
 		t.TempDir(), address, secret)
-	server.Launch(func() *harness.Child { return harness.Launch(t, "namesrv", config) })
+	server.Launch(func() *harness.Child { return harness.Launch(t, "namesrv", config) }).Ready(func(ctx context.Context) error {
+		conn, err := laptop.Dial(ctx, address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
 
 	for _, step := range []struct {
 		host          *netns.Host
