@@ -195,6 +195,7 @@ func TestIdleSenderKeepsOneConnectionAndSendsLittle(t *testing.T) {
 			})
 		}
 		senders.Wait()
+		synctest.Wait() // until the server has seen the end of the connections that asked for TLS
 		if n := s.Connections(); n > maxConnections {
 			t.Errorf("%d connections", n)
 		}
