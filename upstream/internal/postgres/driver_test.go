@@ -98,6 +98,7 @@ func TestRequestThatIsCutOffBlocksNoCursor(t *testing.T) {
 		network.armed.Store(true)
 		began := time.Now()
 		forwardtest.SendAll(t, d, readings(10, 20))
+		synctest.Wait() // until the server has seen each close
 		if waited := time.Since(began); waited >= time.Second || s.Connections() != 1 {
 			t.Errorf("waited for %v, and the server has %d sessions", waited, s.Connections())
 		}
