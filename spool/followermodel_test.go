@@ -330,9 +330,11 @@ func (g *group) compare() {
 		commitAll(t, s)
 		return s
 	}
-	restarted := openLeader(g.crashed(g.leader)) // a start raises the minimums to the cursors
+	restarted := openLeader(g.crashed(g.leader))
 	for i, s := range []*Spool{openLeader(early), openLeader(g.promotable())} {
-		g.check(fmt.Sprint("promoted follower ", i), s, restarted, i == 1)
+		// A start shows all that the files have. A follower rewrites its own only when it needs their space.
+		sameFiles := slices.Equal(s.log.Retained().Files(), restarted.log.Retained().Files())
+		g.check(fmt.Sprint("promoted follower ", i), s, restarted, i == 1 && sameFiles)
 		if !g.pruned && !slices.Equal(s.Cursors(), leader.Cursors()) || !s.Crashed() {
 			t.Errorf("promoted follower %d has cursors %v, want %v; crashed: %v", i, s.Cursors(), leader.Cursors(), s.Crashed())
 		}
@@ -356,9 +358,6 @@ func (g *group) check(who string, s, reference *Spool, sameMin bool) {
 		if q.Max() != int64(len(want)) || !g.pruned && (first > wantFirst || exact && first != wantFirst) {
 			g.t.Errorf("%s has [%d, %d) of %v, want [%d, %d)", who, first, q.Max(), n, wantFirst, len(want))
 			continue
-		}
-		if first = max(first, wantFirst); first != q.Min() {
-			q.inner().Hide(first)
 		}
 		if got := bodies(g.t, s, q); !slices.Equal(got, want[first:]) {
 			g.t.Errorf("%s reads %d messages of %v, want %d from %d on", who, len(got), n, len(want[first:]), first)
