@@ -115,3 +115,14 @@ func (s Settings) mqtt(edge string) mqtt.Settings {
 	}
 	return complete
 }
+
+// routedCommands is the lanes.Commands of a sidecar. A stream's own limits are the concern of its table.
+type routedCommands struct{ judge *expiry.Judge }
+
+func (c routedCommands) Expired(m *message.Message) bool {
+	return c.judge.Expired(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties))
+}
+
+func (c routedCommands) Withholds(m *message.Message) bool {
+	return c.judge.Withholds(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties))
+}

@@ -20,7 +20,7 @@ type (
 func (s *Sidecar) openLanes(o Options, sp *spool.Spool) (err error) {
 	routes := s.laneOptions(o)
 	routes.Losses = func() (gaps, deadLetters int64) { return s.streams.Status().Gaps, int64(s.letters.Status().Messages) }
-	routes.Dropped, routes.Expiry, routes.Commands = s.streams.Dropped, s.streams, s.expiry
+	routes.Dropped, routes.Expiry, routes.Commands = s.streams.Dropped, s.streams, routedCommands{s.expiry}
 	routes.Barrier, routes.Independent = s.topics.barrier, s.topics.counts.keys.IsOriginQueue
 	routes.TakesCommands = func(upstream string) bool { return s.downlinks.TakesCommands(upstream) }
 	routes.Fetches = func(upstream string) bool {

@@ -9,7 +9,6 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -167,7 +166,7 @@ func (f *forwarder) readRevived(ctx context.Context, r *route, due streams.Suspe
 	policy := s.o.Policy(f.queue.Topic())
 	out, to = b.read[:0], due.From+int64(len(b.read))
 	for _, m := range b.read {
-		if !r.wants(m.Properties) || s.o.Commands.Withholds(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)) {
+		if !r.wants(m.Properties) || s.o.Commands.Withholds(&m) {
 			continue
 		}
 		taken, err := s.o.Letters.Hold(ctx, r.Upstream, &m, blockingKey(policy, &m))

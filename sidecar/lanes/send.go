@@ -10,7 +10,6 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/streams"
 )
 
@@ -278,7 +277,7 @@ func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message
 			return local, nil
 		}
 		return filtered, nil
-	case f.lane.set.o.Commands.Withholds(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)):
+	case f.lane.set.o.Commands.Withholds(m):
 		return filtered, nil
 	case t.sender.MQTT && f.lane.set.hasExpired(m):
 		return expired, nil

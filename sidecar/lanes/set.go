@@ -17,7 +17,6 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/timestamps"
 	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
@@ -43,6 +42,19 @@ type Letters interface {
 	Transfer(from, to string) error
 	Discard(ctx context.Context, upstream string) error
 }
+
+// Commands tells which messages are commands whose own time to live is over.
+type Commands interface {
+	Expired(m *message.Message) bool
+	// Withholds is Expired for a message that is about to be sent, and counts it.
+	Withholds(m *message.Message) bool
+}
+
+// noCommands serves a store that has none.
+type noCommands struct{}
+
+func (noCommands) Expired(*message.Message) bool   { return false }
+func (noCommands) Withholds(*message.Message) bool { return false }
 
 // Options configure a Set. FS and the fields after Logger are optional.
 type Options struct {
@@ -71,7 +83,7 @@ type Options struct {
 	// CopyAt (may be nil) returns the message.Message.CopyID of the record at a log offset.
 	CopyAt func(logOffset int64) uint64
 	// Commands (may be nil) leaves out the commands whose own time to live is over. They count as filtered.
-	Commands *expiry.Judge
+	Commands Commands
 	// Age returns how long a record has certainly been in the log. Without it, no Message Expiry Interval runs out.
 	Age func(logOffset int64) time.Duration
 	// Retained is mqtt.Door.OwnRetained, or nil without an MQTT input.
@@ -145,6 +157,9 @@ type Set struct {
 func New(o Options, sp *spool.Spool) (*Set, error) {
 	if o.FS == nil {
 		o.FS = segment.OS()
+	}
+	if o.Commands == nil {
+		o.Commands = noCommands{}
 	}
 	s := &Set{
 		o: o, spool: sp, opened: time.Now(), read: sp.Read, pacer: newPacer(o.Accepted), changed: wake.NewSignal(), due: wake.NewSignal(),

@@ -7,7 +7,6 @@ import (
 	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/spool"
 )
 
@@ -105,7 +104,7 @@ func withoutFailovers(r *route, source forward.Source, from, to int64) (int64, i
 }
 
 func (s *Set) gaveUp(upstream string, m *message.Message) bool {
-	return s.o.GaveUp != nil && s.o.GaveUp(upstream, m) || s.o.Commands.Expired(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties))
+	return s.o.GaveUp != nil && s.o.GaveUp(upstream, m) || s.o.Commands.Expired(m)
 }
 
 func (s *Set) isLetter(upstream string, m *message.Message) bool {
