@@ -53,7 +53,7 @@ interop:
 destinations:
 	test/destinations/python/run install
 	test/destinations/aedes/run install
-	$(SUITE) -tags interop -parallel 8 ./test/destinations ./upstream/internal/postgres -skip '^TestKafka$$' $(TESTFLAGS)
+	$(SUITE) -tags interop -parallel 8 ./test/destinations ./upstream/postgres -skip '^TestKafka$$' $(TESTFLAGS)
 
 destinations-kafka:
 	test/interop/java/run build

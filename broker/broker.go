@@ -25,10 +25,10 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/rocketmq/settings"
 	"github.com/sluicemq/sluice/internal/rocketmq/unread"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/settings"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
 )

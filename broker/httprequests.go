@@ -3,10 +3,10 @@ package broker
 import (
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/http/httpapi"
 )
 
 // This file keeps a core's producers from choosing what a route's HTTP upstream requests with its login.

@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
+	"github.com/sluicemq/sluice/broker/missed"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/statefile"
+	"github.com/sluicemq/sluice/internal/rocketmq/settings"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/settings"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
 )

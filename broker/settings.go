@@ -8,9 +8,9 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/rocketmq/settings"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
-	"github.com/sluicemq/sluice/settings"
 	"github.com/sluicemq/sluice/spool"
 )
 

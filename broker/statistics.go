@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/observe/brokerstats"
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

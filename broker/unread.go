@@ -5,8 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
+	"github.com/sluicemq/sluice/broker/missed"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/internal/rocketmq/unread"
 	"github.com/sluicemq/sluice/internal/text/shell"
 	"github.com/sluicemq/sluice/protocol/message"

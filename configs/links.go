@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/delivery/lanerule"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 // A LinkProfile is another rate, budget and linger of an upstream, for another kind of link. 0 sets no limit.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 //go:generate go test -run ^TestKeyReferenceIsCurrent$ . -update

@@ -1,8 +1,8 @@
 package configs
 
 import (
-	"github.com/sluicemq/sluice/internal/delivery/template"
 	"github.com/sluicemq/sluice/internal/net/link"
+	"github.com/sluicemq/sluice/upstream/template"
 )
 
 func (k *checker) kafka(key string, u Upstream) {

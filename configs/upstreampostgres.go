@@ -3,7 +3,7 @@ package configs
 import (
 	"cmp"
 
-	"github.com/sluicemq/sluice/internal/delivery/pgtarget"
+	"github.com/sluicemq/sluice/upstream/postgres/pgtarget"
 )
 
 // completePostgres moves the files that a URL names to the keys of tls, so that they are checked and watched as those are.

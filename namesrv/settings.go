@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/rocketmq/settings"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
-	"github.com/sluicemq/sluice/settings"
 )
 
 // The settings that operators may change while a name server runs, by Apache's names.

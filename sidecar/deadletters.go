@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // openLetters comes before the lanes, which park in it; it calls them only once it runs.

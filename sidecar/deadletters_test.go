@@ -7,8 +7,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 )
 
 func TestRefusalIsForwardedAndItsReplayGoesToOneUpstream(t *testing.T) {

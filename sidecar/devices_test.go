@@ -22,10 +22,10 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sidecar/syslog"
 	"github.com/sluicemq/sluice/sidecar/tail"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // withMQTT starts a sidecar whose MQTT door leads to the one queue of the topic plant.

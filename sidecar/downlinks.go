@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/storage/state"
@@ -19,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 const (

@@ -1,9 +1,9 @@
 package sidecar
 
 import (
-	"github.com/sluicemq/sluice/internal/delivery/forward"
-	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // openEdge reads who the sidecar is to its upstreams, and tells their senders.

@@ -7,8 +7,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func TestStoredCommandExpires(t *testing.T) {

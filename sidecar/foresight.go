@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
-	"github.com/sluicemq/sluice/internal/delivery/lanerule"
 	"github.com/sluicemq/sluice/sidecar/downlink"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 // maxDenialChecks bounds the requests with which Foresee tests new routes.

@@ -10,19 +10,19 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/broker"
-	"github.com/sluicemq/sluice/control"
-	"github.com/sluicemq/sluice/internal/delivery/forward"
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
-	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/streams"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 // forwarding has the parts that take the messages of a spool to upstreams. A Sidecar and a Router share them.

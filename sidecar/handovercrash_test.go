@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestStateLeftByACrashAfterAHandoverBringsNoCursorBack(t *testing.T) {

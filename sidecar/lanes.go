@@ -5,8 +5,8 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 type (

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/sidecar/mqtt"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func TestSparkplugMessagesOfOneEdgeNodeAreForwardedInOrder(t *testing.T) {

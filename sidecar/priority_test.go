@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/edge"
 )
 
 // The sidecar has fewer queues than the core, so one local queue feeds several upstream ones.

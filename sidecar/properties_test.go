@@ -13,8 +13,8 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // senderTo returns a sender to the broker or sidecar behind a name server address.

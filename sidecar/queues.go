@@ -8,7 +8,7 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // upstreamPatience is how long the first message of a new topic waits to learn

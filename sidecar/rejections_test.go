@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // rejections returns the count of all inputs, and the causes of the problems about producers.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 const farRoundTrip = 600 * time.Millisecond

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func (c *cluster) newSender() upstream.Sender {

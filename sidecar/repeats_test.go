@@ -7,7 +7,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // wantNumbered sends a numbered message to "orders", and checks the response.

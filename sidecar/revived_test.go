@@ -10,9 +10,9 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
-	"github.com/sluicemq/sluice/sidecar/edge"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func TestRevivedMessagesCountAsBacklogAndKeepTheirOrder(t *testing.T) {

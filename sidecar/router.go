@@ -18,10 +18,10 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/edge"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // RouterOptions configure a Router.

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
@@ -17,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/internal/backpressure"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // measureInterval is the longest time for which a measurement decides about a sidecar's messages.

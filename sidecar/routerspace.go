@@ -10,8 +10,8 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/storage/state"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // backlogDeleted is reported when a full broker with `delete_unread` has deleted messages before its routes had sent them.

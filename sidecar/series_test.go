@@ -16,7 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // refusedTenant has characters that a filter or a quotation would take for its own.

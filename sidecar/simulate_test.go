@@ -13,11 +13,11 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/simulate"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // A meteredScript counts messages as on the wire with the size that they are stored with.

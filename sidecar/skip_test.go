@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // A deafNetwork loses all responses from the request with the body "unanswered" on, until deaf is cleared.

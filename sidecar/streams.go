@@ -2,7 +2,7 @@ package sidecar
 
 import (
 	"github.com/sluicemq/sluice/broker/delay"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // openStreams comes before the engine, whose gate they are; they are attached when the lanes are there.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func TestWhatAnOutageDroppedIsReportedUpstream(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/storage/state"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // unclaimedPath is that of the file within a store. Slaves of earlier releases accept an unknown file only in this directory.

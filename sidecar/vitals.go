@@ -8,7 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // probeWithin is how long an upstream has to show that it is there.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // A probedScript has a fixed response to probes.

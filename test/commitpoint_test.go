@@ -25,7 +25,7 @@ func TestOneProducePath(t *testing.T) {
 	checked := map[string]bool{}
 	for _, e := range imports(t) {
 		file := filepath.ToSlash(e.file)
-		if checked[file] || !matchAny([]string{"broker/...", "sidecar/..."}, e.from) || strings.HasSuffix(e.from, "test") {
+		if checked[file] || !matchAny([]string{"broker/...", "sidecar/...", "upstream/..."}, e.from) || strings.HasSuffix(e.from, "test") {
 			continue
 		}
 		checked[file] = true
@@ -38,7 +38,7 @@ func TestOneProducePath(t *testing.T) {
 			}
 		}
 	}
-	if !checked["broker/send.go"] || !checked["sidecar/streams/gate.go"] {
+	if !checked["broker/send.go"] || !checked["upstream/streams/gate.go"] {
 		t.Error("the test did not find the produce path")
 	}
 }

@@ -23,27 +23,27 @@ var rows = []struct {
 	name     string
 	packages []string
 }{
-	{"wiring", []string{"examples/...", "sluicetest", "cmd/embedded", "cmd/sluice", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "reload", "configs"}},
+	{"wiring", []string{"examples/...", "sluicetest", "cmd/embedded", "cmd/sluice", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "cmd/internal/reload", "configs"}},
 	{"console", []string{"cmd/internal/console", "cmd/internal/corehttp", "cmd/internal/rescue"}},
-	{"roles", []string{"sidecar/...", "namesrv/...", "internal/observe/console/source", "cmd/internal/monitor", "cmd/internal/serving", "internal/apps/..."}},
+	{"roles", []string{"sidecar/...", "upstream/lanes", "upstream/streams", "upstream/deadletters", "upstream/edge", "upstream/timestamps", "namesrv/...", "internal/observe/console/source", "cmd/internal/monitor", "cmd/internal/serving", "internal/apps/..."}},
 	{"roles", []string{"broker"}},
-	{"parts", []string{"broker/...", "internal/rocketmq/missed", "internal/rocketmq/unread", "internal/fleet", "internal/delivery/lanerule", "internal/delivery/fetch", "internal/delivery/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "cmd/internal/resources", "internal/bench", "settings", "internal/cluster/replica/...", "internal/cluster/election", "internal/cluster/controller/...", "internal/storage/mqttstate", "internal/rocketmq/query", "internal/net/httpguard", "internal/fleet/gateway", "internal/fleet/edgecommands", "internal/rocketmq/popclient", "internal/rocketmq/grpcapi/...", "internal/observe/brokerstats", "internal/observe/storestatus"}},
+	{"parts", []string{"broker/...", "broker/missed", "internal/rocketmq/unread", "internal/fleet", "upstream/lanerule", "upstream/fetch", "upstream/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "cmd/internal/resources", "internal/bench", "internal/rocketmq/settings", "internal/cluster/replica/...", "internal/cluster/election", "internal/cluster/controller/...", "internal/storage/mqttstate", "broker/query", "internal/net/httpguard", "internal/fleet/gateway", "internal/fleet/edgecommands", "internal/rocketmq/popclient", "internal/rocketmq/grpcapi/...", "internal/observe/brokerstats", "internal/observe/storestatus"}},
 	{"commit point", []string{"internal/storage/commit"}},
-	{"engines", []string{"internal/fleet/outcome", "internal/net/link", "internal/net/listen", "internal/delivery/httpforward", "spool/...", "client", "client/...", "remoting/...", "control", "internal/rocketmq/handler", "internal/fleet/identity", "internal/fleet/enroll", "internal/storage/state"}},
-	{"words", []string{"internal/observe/version", "internal/storage/apachestore", "protocol/...", "sockets/...", "internal/delivery/httpapi", "internal/delivery/refusal", "internal/delivery/pgtarget", "internal/delivery/template", "internal/props/origin", "internal/props/mqttprops", "internal/props/httpprops", "internal/net/wsstream", "internal/text/textfile", "internal/text/passwd", "internal/text/shell", "internal/text/redact", "internal/text/hint", "internal/text/keynames", "internal/text/javahash", "internal/text/javaprops", "internal/cluster/deletion", "internal/rocketmq/errcode", "internal/rocketmq/popext", "internal/rocketmq/lookup", "internal/rocketmq/duetime", "internal/rocketmq/queueepoch", "internal/rocketmq/timeshift", "internal/text/timespan", "internal/sched/longlock", "internal/sched/wake", "internal/sched/clock", "internal/sched/membudget", "internal/net/fdlimit", "internal/net/prelogin", "internal/net/otherhosts", "internal/net/throttle", "internal/net/rawsocket", "internal/observe/metrics/...", "internal/observe/health", "internal/delivery/undelivered", "internal/text/units"}},
+	{"engines", []string{"internal/fleet/outcome", "internal/net/link", "internal/net/listen", "upstream/http/httpforward", "spool/...", "client", "client/...", "remoting/...", "internal/control", "internal/rocketmq/handler", "internal/fleet/identity", "internal/fleet/enroll", "internal/storage/state"}},
+	{"words", []string{"internal/observe/version", "internal/storage/apachestore", "protocol/...", "sockets/...", "upstream/http/httpapi", "upstream/refusal", "upstream/postgres/pgtarget", "upstream/template", "internal/props/origin", "internal/props/mqttprops", "internal/props/httpprops", "internal/net/wsstream", "internal/text/textfile", "internal/text/passwd", "internal/text/shell", "internal/text/redact", "internal/text/hint", "internal/text/keynames", "internal/text/javahash", "internal/text/javaprops", "internal/cluster/deletion", "internal/rocketmq/errcode", "internal/rocketmq/popext", "internal/rocketmq/lookup", "internal/rocketmq/duetime", "internal/rocketmq/queueepoch", "internal/rocketmq/timeshift", "internal/text/timespan", "internal/sched/longlock", "internal/sched/wake", "internal/sched/clock", "internal/sched/membudget", "internal/net/fdlimit", "internal/net/prelogin", "internal/net/otherhosts", "internal/net/throttle", "internal/net/rawsocket", "internal/observe/metrics/...", "internal/observe/health", "upstream/undelivered", "internal/text/units"}},
 }
 
 var spoolBase = []string{"spool/internal/checkpoint", "spool/internal/storedir", "spool/segment"}
 
 // neighbours are the arrows inside a row.
 var neighbours = map[string][]string{
-	"cmd/sluice":                          {"configs", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "reload"},
+	"cmd/sluice":                          {"configs", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "cmd/internal/reload"},
 	"cmd/embedded":                        {"configs", "cmd/internal/node"},
 	"sluicetest":                          {"cmd/embedded"},
 	"cmd/internal/demo":                   {"cmd/internal/node"},
-	"cmd/internal/clusteradmin":           {"broker/retry", "client/admin", "internal/fleet", "internal/rocketmq/query"},
-	"cmd/internal/node":                   {"configs", "cmd/internal/agent", "cmd/internal/certs", "reload"},
-	"cmd/internal/agent":                  {"configs", "reload"},
+	"cmd/internal/clusteradmin":           {"broker/retry", "client/admin", "internal/fleet", "broker/query"},
+	"cmd/internal/node":                   {"configs", "cmd/internal/agent", "cmd/internal/certs", "cmd/internal/reload"},
+	"cmd/internal/agent":                  {"configs", "cmd/internal/reload"},
 	"cmd/internal/certs":                  {"configs"},
 	"internal/fleet/gateway":              {"broker/access", "internal/fleet", "internal/net/httpguard"},
 	"internal/rocketmq/grpcapi":           {"broker/access", "broker/landing", "internal/rocketmq/grpcapi/rmqv2", "internal/rocketmq/popclient"},
@@ -54,11 +54,11 @@ var neighbours = map[string][]string{
 	"internal/rocketmq/queueepoch":        {"protocol/..."},
 	"internal/observe/metrics/exposition": {"internal/observe/metrics", "internal/observe/version"},
 	"internal/observe/health":             {"internal/sched/longlock", "internal/observe/metrics", "protocol"},
-	"internal/delivery/undelivered":       {"internal/observe/health", "internal/text/units"},
+	"upstream/undelivered":                {"internal/observe/health", "internal/text/units"},
 	"internal/observe/storestatus":        {"internal/cluster/replica"},
 	"cmd/internal/monitor":                {"cmd/internal/serving", "sidecar/status"},
 	"cmd/internal/serving":                {"sidecar", "sidecar/ingest", "sidecar/status"},
-	"reload":                              {"configs"},
+	"cmd/internal/reload":                 {"configs"},
 	"internal/cluster/replica":            {"internal/cluster/replica/...", "internal/cluster/election"},
 	"internal/cluster/controller":         {"internal/cluster/controller/...", "internal/cluster/election", "internal/cluster/replica/wire"},
 	"internal/cluster/controller/admin":   {"broker/access", "internal/cluster/controller", "internal/cluster/election"},
@@ -75,22 +75,22 @@ var neighbours = map[string][]string{
 	"spool/archive":                       {"spool", "spool/offline", "spool/segment"},
 	"client":                              {"remoting", "internal/rocketmq/handler", "client/rebalance", "client/internal/offsetfile"},
 	"protocol":                            {"internal/text/javaprops", "protocol/message"},
-	"upstream":                            {"internal/fleet", "internal/delivery/forward", "upstream/internal/..."},
-	"upstream/internal/rocketmq":          {"internal/fleet", "internal/delivery/fetch", "internal/delivery/forward"},
-	"upstream/internal/jetstream":         {"internal/delivery/fetch", "internal/delivery/forward"},
-	"upstream/internal/kafka":             {"internal/delivery/forward"},
-	"upstream/internal/postgres":          {"internal/delivery/forward"},
-	"upstream/internal/mqtt":              {"broker/statefile", "internal/delivery/fetch", "internal/delivery/forward"},
-	"upstream/internal/http":              {"internal/delivery/forward"},
-	"internal/delivery/lanerule":          {"broker/filter"},
+	"upstream":                            {"internal/fleet", "upstream/..."},
+	"upstream/rocketmq":                   {"internal/fleet", "upstream/fetch", "upstream/forward"},
+	"upstream/jetstream":                  {"upstream/fetch", "upstream/forward"},
+	"upstream/kafka":                      {"upstream/forward"},
+	"upstream/postgres":                   {"upstream/forward"},
+	"upstream/mqtt":                       {"broker/statefile", "upstream/fetch", "upstream/forward"},
+	"upstream/http":                       {"upstream/forward"},
+	"upstream/lanerule":                   {"broker/filter"},
 	"internal/rocketmq/handler":           {"remoting"},
-	"internal/delivery/httpforward":       {"internal/net/link"},
+	"upstream/http/httpforward":           {"internal/net/link"},
 	"internal/text/passwd":                {"internal/text/textfile"},
 	"internal/props/mqttprops":            {"internal/props/httpprops", "protocol/message"},
-	"internal/delivery/httpapi":           {"internal/props/httpprops", "internal/props/origin", "protocol/message"},
-	"internal/delivery/template":          {"internal/props/origin", "protocol/cargo", "protocol/message"},
+	"upstream/http/httpapi":               {"internal/props/httpprops", "internal/props/origin", "protocol/message"},
+	"upstream/template":                   {"internal/props/origin", "protocol/cargo", "protocol/message"},
 	"internal/props/origin":               {"protocol/cargo", "protocol/message"},
-	"internal/delivery/forward":           {"internal/delivery/fetch", "internal/fleet"},
+	"upstream/forward":                    {"upstream/fetch", "internal/fleet"},
 	"internal/storage/apachestore":        {"protocol"},
 	"internal/rocketmq/lookup":            {"protocol/..."},
 	"internal/rocketmq/errcode":           {"protocol"},
@@ -115,20 +115,20 @@ var neighbours = map[string][]string{
 	"spool/internal/retention":    slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/internal/seed", "spool/held"}),
 	"spool/internal/logtest":      slices.Concat(spoolBase, []string{"spool/internal/commitlog"}),
 	// The sidecar composes its parts; all doors lead to ingest.
-	"sidecar":                            {"sidecar/...", "internal/apps/session", "internal/observe/console/source"},
-	"internal/observe/console/source":    {"sidecar/deadletters", "sidecar/status", "sidecar/streams"},
-	"sidecar/ingest":                     {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "sidecar/streams"},
+	"sidecar":                            {"sidecar/...", "upstream/...", "internal/apps/session", "internal/observe/console/source"},
+	"internal/observe/console/source":    {"upstream/deadletters", "sidecar/status", "upstream/streams"},
+	"sidecar/ingest":                     {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "upstream/streams"},
 	"sidecar/internal/commands/tracking": {"sidecar/internal/commands/expiry"},
 	"sidecar/internal/commands/waiting":  {"sidecar/internal/commands/expiry", "sidecar/internal/commands/tracking"},
-	"sidecar/lanes":                      {"sidecar/internal/commands/expiry", "sidecar/internal/timestamps", "sidecar/deadletters", "sidecar/streams"},
-	"sidecar/simulate":                   {"sidecar/lanes", "sidecar/status", "sidecar/streams"},
-	"sidecar/status":                     {"sidecar/deadletters", "sidecar/downlink", "sidecar/ingest", "sidecar/lanes", "sidecar/streams"},
+	"upstream/lanes":                     {"upstream/timestamps", "upstream/deadletters", "upstream/streams"},
+	"sidecar/simulate":                   {"upstream/lanes", "sidecar/status", "upstream/streams"},
+	"sidecar/status":                     {"upstream/deadletters", "sidecar/downlink", "sidecar/ingest", "upstream/lanes", "upstream/streams"},
 	"sidecar/web":                        {"internal/apps/...", "sidecar/internal/commands/replyto", "sidecar/ingest"},
 	"sidecar/mqtt":                       {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "sidecar/ingest"},
 	"sidecar/syslog":                     {"sidecar/ingest"},
-	"sidecar/internal/keyorder":          {"sidecar/streams"},
+	"sidecar/internal/keyorder":          {"upstream/streams"},
 	"sidecar/tail":                       {"sidecar/ingest"},
-	"sidecar/downlink":                   {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "sidecar/ingest", "sidecar/internal/checkpoints", "sidecar/streams"},
+	"sidecar/downlink":                   {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "sidecar/ingest", "sidecar/internal/checkpoints", "upstream/streams"},
 
 	"sidecar/internal/checkpoints": {"sidecar/ingest"},
 
@@ -140,31 +140,31 @@ var neighbours = map[string][]string{
 	// Only the tool that says what recovery would do needs it.
 	"spool/segment/overlay": {"spool/segment"},
 	// The tables of a broker share one way of replacing a file.
-	"broker/topics":            {"broker/statefile"},
-	"broker/groups":            {"broker/statefile"},
-	"broker/offsets":           {"broker/statefile"},
-	"broker/delay":             {"broker/delay/timerlog", "broker/landing", "broker/statefile"},
-	"broker/assignment":        {"broker/groups", "broker/statefile", "broker/topics"},
-	"broker/pop":               {"broker/access", "broker/groups", "broker/offsets", "broker/retry", "broker/statefile", "broker/topics", "internal/rocketmq/missed"},
-	"internal/rocketmq/missed": {"broker/groups", "broker/offsets", "broker/statefile", "broker/topics"},
-	"broker/filter":            {"broker/statefile"},
-	"broker/access":            {"internal/fleet", "broker/statefile"},
-	"internal/rocketmq/query":  {"broker/clients", "broker/groups", "broker/offsets", "broker/pop", "broker/stats", "broker/topics", "internal/rocketmq/missed"},
-	"broker/locks":             {"broker/statefile"},
+	"broker/topics":     {"broker/statefile"},
+	"broker/groups":     {"broker/statefile"},
+	"broker/offsets":    {"broker/statefile"},
+	"broker/delay":      {"broker/delay/timerlog", "broker/landing", "broker/statefile"},
+	"broker/assignment": {"broker/groups", "broker/statefile", "broker/topics"},
+	"broker/pop":        {"broker/access", "broker/groups", "broker/offsets", "broker/retry", "broker/statefile", "broker/topics", "broker/missed"},
+	"broker/missed":     {"broker/groups", "broker/offsets", "broker/statefile", "broker/topics"},
+	"broker/filter":     {"broker/statefile"},
+	"broker/access":     {"internal/fleet", "broker/statefile"},
+	"broker/query":      {"broker/clients", "broker/groups", "broker/offsets", "broker/pop", "broker/stats", "broker/topics", "broker/missed"},
+	"broker/locks":      {"broker/statefile"},
 
 	// The internal packages of a broker use its tables, and none imports the broker.
 	"broker/internal/counters": {"internal/observe/brokerstats"},
-	"broker/internal/commands": {"broker/access", "broker/internal/routing", "broker/topics", "internal/fleet", "internal/rocketmq/missed", "internal/rocketmq/query"},
+	"broker/internal/commands": {"broker/access", "broker/internal/routing", "broker/topics", "internal/fleet", "broker/missed", "broker/query"},
 	"broker/internal/routing":  {"broker/topics", "internal/fleet"},
-	"broker/internal/consume":  {"broker/access", "broker/clients", "broker/filter", "broker/groups", "broker/internal/counters", "broker/internal/live", "broker/internal/routing", "broker/offsets", "broker/retry", "broker/stats", "broker/topics", "internal/rocketmq/missed"},
-	"broker/internal/admin":    {"broker/access", "broker/assignment", "broker/clients", "broker/groups", "broker/internal/consume", "broker/internal/live", "broker/internal/routing", "broker/offsets", "broker/pop", "broker/retry", "broker/stats", "broker/topics", "internal/rocketmq/missed", "internal/rocketmq/query"},
+	"broker/internal/consume":  {"broker/access", "broker/clients", "broker/filter", "broker/groups", "broker/internal/counters", "broker/internal/live", "broker/internal/routing", "broker/offsets", "broker/retry", "broker/stats", "broker/topics", "broker/missed"},
+	"broker/internal/admin":    {"broker/access", "broker/assignment", "broker/clients", "broker/groups", "broker/internal/consume", "broker/internal/live", "broker/internal/routing", "broker/offsets", "broker/pop", "broker/retry", "broker/stats", "broker/topics", "broker/missed", "broker/query"},
 }
 
 // keep and talk are the engines that know nothing of each other.
 var keep, talk = []string{"spool/..."}, []string{"client", "client/...", "remoting/..."}
 
 // outside are packages that the layers do not bind: tests that span them.
-var outside = []string{"test/...", "internal/testing/memnet", "internal/testing/memfs", "internal/testing/hostclock", "cmd/nodetest", "internal/testing/natstest", "internal/testing/kafkatest", "internal/testing/pgtest", "internal/testing/mqtttest", "internal/rocketmq/grpcapi/grpctest", "internal/testing/apitest", "internal/delivery/forward/forwardtest", "internal/testing/fixture", "internal/testing/testbin"}
+var outside = []string{"test/...", "internal/testing/memnet", "internal/testing/memfs", "internal/testing/hostclock", "cmd/nodetest", "internal/testing/natstest", "internal/testing/kafkatest", "internal/testing/pgtest", "internal/testing/mqtttest", "internal/rocketmq/grpcapi/grpctest", "internal/testing/apitest", "upstream/forward/forwardtest", "internal/testing/fixture", "internal/testing/testbin"}
 
 func TestImportsPointDown(t *testing.T) {
 	for _, e := range imports(t) {
@@ -189,7 +189,7 @@ func TestImportsPointDown(t *testing.T) {
 
 // TestOnlyTheWiringKnowsConfigs keeps the roles usable without a configuration file.
 func TestOnlyTheWiringKnowsConfigs(t *testing.T) {
-	allowed := []string{"cmd/sluice", "cmd/embedded", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "reload"}
+	allowed := []string{"cmd/sluice", "cmd/embedded", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "cmd/internal/reload"}
 	for _, e := range imports(t) {
 		if e.to == "configs" && !slices.Contains(allowed, e.from) && !matchAny(outside, e.from) {
 			t.Errorf("%s imports configs", e.file)

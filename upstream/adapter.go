@@ -3,11 +3,11 @@ package upstream
 import (
 	"context"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/net/link"
-	"github.com/sluicemq/sluice/upstream/internal/jetstream"
-	"github.com/sluicemq/sluice/upstream/internal/rocketmq"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // Adapt returns s as a sidecar's forwarders use it. Programs that implement or call a Sender do not need it.

@@ -3,7 +3,7 @@ package upstream
 import (
 	"errors"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // This file converts between the released types and those of the delivery core.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // fill gives each field of a struct a value of its own.

@@ -1,6 +1,6 @@
 package upstream
 
-import "github.com/sluicemq/sluice/upstream/internal/http"
+import "github.com/sluicemq/sluice/upstream/http"
 
 // HTTPOptions configure NewHTTP.
 type HTTPOptions = http.Options

@@ -1,6 +1,6 @@
 package upstream
 
-import "github.com/sluicemq/sluice/upstream/internal/kafka"
+import "github.com/sluicemq/sluice/upstream/kafka"
 
 // KafkaOptions configure a Kafka sender. Only URL is required.
 type KafkaOptions = kafka.Options

@@ -3,8 +3,8 @@ package upstream
 import (
 	"log/slog"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // LedgerOptions configure a Ledger and hold the state that its Keeper has saved.

@@ -1,6 +1,6 @@
 package upstream
 
-import "github.com/sluicemq/sluice/upstream/internal/mqtt"
+import "github.com/sluicemq/sluice/upstream/mqtt"
 
 // MQTTOptions configure NewMQTT.
 type MQTTOptions = mqtt.Options

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream/internal/jetstream"
+	"github.com/sluicemq/sluice/upstream/jetstream"
 )
 
 // NATSOptions configure a NATS sender. Only URL is required.

@@ -1,8 +1,8 @@
 package upstream
 
 import (
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A Note is the durable delivery state of one source at one upstream. Positions are queue offsets.

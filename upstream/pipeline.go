@@ -3,7 +3,7 @@ package upstream
 import (
 	"context"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A Pipeliner is a Sender that can have several batches of one source in flight.

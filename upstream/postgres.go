@@ -1,6 +1,6 @@
 package upstream
 
-import "github.com/sluicemq/sluice/upstream/internal/postgres"
+import "github.com/sluicemq/sluice/upstream/postgres"
 
 // PostgresOptions configure a PostgreSQL sender. It needs URL, a user, and either Table or Statement.
 type PostgresOptions = postgres.Options

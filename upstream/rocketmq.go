@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream/internal/rocketmq"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // RocketMQOptions configure a RocketMQ sender. Only NameServers is required.

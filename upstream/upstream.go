@@ -17,9 +17,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A Source is a row of messages that is delivered in order. Its sequence numbers are

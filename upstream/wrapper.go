@@ -3,7 +3,7 @@ package upstream
 import (
 	"context"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A driver is a forward.Driver with its forward.Core.

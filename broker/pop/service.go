@@ -14,9 +14,9 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/groups"
+	"github.com/sluicemq/sluice/broker/missed"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"

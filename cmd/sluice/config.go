@@ -16,7 +16,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/internal/fleet"
 )
 

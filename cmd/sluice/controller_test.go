@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/internal/cluster/election"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/control"
 )
 
 func healthyController() *controller.Status {

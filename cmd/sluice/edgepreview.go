@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/cmd/internal/reload"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/reload"
 )
 
 const (

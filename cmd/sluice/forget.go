@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	ledger "github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/offline"
+	ledger "github.com/sluicemq/sluice/upstream/streams"
 )
 
 func newSpoolForget(s streams) *cobra.Command {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	ledger "github.com/sluicemq/sluice/sidecar/streams"
+	ledger "github.com/sluicemq/sluice/upstream/streams"
 )
 
 func newGaps() *cobra.Command {

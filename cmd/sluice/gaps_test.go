@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	ledger "github.com/sluicemq/sluice/sidecar/streams"
+	ledger "github.com/sluicemq/sluice/upstream/streams"
 )
 
 func TestGapsShowAnUnknownSizeAsUnknown(t *testing.T) {

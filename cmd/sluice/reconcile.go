@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/sidecar"
-	"github.com/sluicemq/sluice/sidecar/edge"
+	"github.com/sluicemq/sluice/upstream/edge"
 )
 
 // errUnchecked ends a command with exitUnchecked.

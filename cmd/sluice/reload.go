@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/cmd/internal/reload"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/text/keynames"
-	"github.com/sluicemq/sluice/reload"
 )
 
 func newReload() *cobra.Command {

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
-	policies "github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/forward"
+	policies "github.com/sluicemq/sluice/upstream/streams"
 )
 
 // A scenario is what simulate is asked, while it is put together.

@@ -10,8 +10,8 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/simulate"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // What compression leaves of a message besides its body, fitted to the results of `make bench-edge`.

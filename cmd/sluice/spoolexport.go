@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/cmd/internal/rescue"
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/archive"
 	"github.com/sluicemq/sluice/spool/offline"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 func newSpoolExport() *cobra.Command {

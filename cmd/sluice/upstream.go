@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 func newUpstream(s streams) *cobra.Command {

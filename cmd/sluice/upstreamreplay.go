@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 func newUpstreamReplay() *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sluicemq/sluice/internal/text/shell"
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 func newUpstreamSkip() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
 

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/props/origin"
@@ -19,8 +18,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/fetch"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // Properties of messages that come down.

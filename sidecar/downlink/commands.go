@@ -3,10 +3,10 @@ package downlink
 import (
 	"path"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // TakesCommands reports whether a downlink reads the topic of commands from an upstream.

@@ -3,9 +3,9 @@ package downlink
 import (
 	"cmp"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 const (

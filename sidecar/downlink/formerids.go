@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // underFormerIDs returns the link as it was under each earlier edge id, the latest first. Those links do not run.

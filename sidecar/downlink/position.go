@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // positionMark returns the mark that records p as the position in a source. Each local record carries one, so the log

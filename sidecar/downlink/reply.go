@@ -5,10 +5,10 @@ import (
 	"errors"
 	"path"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/replyto"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // Reply passes a reply to the upstream that the request came from, and returns nil once the requester has it.

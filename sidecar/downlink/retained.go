@@ -1,9 +1,9 @@
 package downlink
 
 import (
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // Retained is the table of retained MQTT messages. mqtt.Door describes its methods.

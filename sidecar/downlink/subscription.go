@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // A Subscription says what is fetched from an upstream, and where it is stored.

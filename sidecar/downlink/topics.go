@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // A topicSet has a link for each topic that matches the pattern of its own link. One goroutine uses it.

@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // A Door is the beginning of the Path for one protocol. Its methods are safe for concurrent use,

@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/http/httpforward"
 )
 
 // A cursorEngine is an Engine that another sidecar can forward to exactly once.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/text/passwd"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream/http/httpapi"
 )
 
 // DoorSettings say who may use a door, and how much.

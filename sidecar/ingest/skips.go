@@ -3,7 +3,7 @@ package ingest
 import (
 	"context"
 
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // A Skip describes data that an input dropped without telling its sender.

@@ -3,7 +3,7 @@ package simulate
 import (
 	"testing"
 
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func TestBacklogRateComesOnTopOfLiveTrafficWithinTheLink(t *testing.T) {

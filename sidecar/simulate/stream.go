@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // crumb is the part of a message that is put down to rounding.

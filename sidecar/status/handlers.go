@@ -5,8 +5,8 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/sluicemq/sluice/sidecar/deadletters"
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // ServeStatus answers 200 with the Report, whatever it says.

@@ -10,10 +10,10 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/metrics"
 	"github.com/sluicemq/sluice/internal/observe/metrics/exposition"
 	"github.com/sluicemq/sluice/internal/observe/storestatus"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/sidecar/lanes"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // WriteMetrics writes the report in Prometheus's text format.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // parts are a spool and lanes that say what a test wants.

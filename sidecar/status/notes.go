@@ -3,7 +3,7 @@ package status
 import (
 	"slices"
 
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // Notes returns a sentence for each way in which the report's statistics seem to contradict each other.

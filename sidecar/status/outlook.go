@@ -3,7 +3,7 @@ package status
 import (
 	"time"
 
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // longestDrain is where an estimate becomes "never", long before a Duration overflows.

@@ -5,16 +5,16 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica"
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/lanes"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/streams"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 // A Verdict sums up a report in one word.

@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // scrape returns a report's metrics as Prometheus's parser reads them.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 // Upcoming counts the accepted messages that are not in their topics yet.

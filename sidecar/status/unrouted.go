@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 // maxUnrouted bounds the topics that a report lists.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // growth is how fast a backlog grows, per second.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 // WaitingErr returns an error that names, for each upstream, the oldest message that blocks a queue. It returns nil if

@@ -17,7 +17,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sluicemq/sluice/internal/apps/session"
-	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/rocketmq/popclient"
@@ -27,6 +26,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream/http/httpforward"
 )
 
 // Name is that of the door in ingest.Settings and in its status.

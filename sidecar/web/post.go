@@ -8,11 +8,11 @@ import (
 	"os"
 
 	"github.com/sluicemq/sluice/broker/landing"
-	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/upstream/http/httpforward"
 )
 
 // Bytes of staging memory besides the text: for parsed forms, the record header and the receipt.

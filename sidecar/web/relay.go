@@ -10,12 +10,12 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/upstream/http/httpapi"
 )
 
 // This file stores whole requests, which an HTTP upstream replays.

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/httpapi"
-	"github.com/sluicemq/sluice/internal/delivery/httpforward"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -18,6 +16,8 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
+	"github.com/sluicemq/sluice/upstream/http/httpapi"
+	"github.com/sluicemq/sluice/upstream/http/httpforward"
 )
 
 const chunked = "Transfer-Encoding: chunked"

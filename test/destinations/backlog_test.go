@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/httpapi"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
+	"github.com/sluicemq/sluice/upstream/http/httpapi"
 )
 
 const (

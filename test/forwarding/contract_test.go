@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/delivery/forward"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A contractFault strikes a driver while it has batches in flight. It returns when it has ended.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 const (

@@ -16,9 +16,9 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	role "github.com/sluicemq/sluice/sidecar"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // A clockedEdge is a sidecar whose wall clock can be set, with a ttl of ten minutes.

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // The topics differ in their policy.

@@ -6,8 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/reload"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 )
 
 const (
@@ -243,7 +242,9 @@ func (m *model) rollBack(rng *rand.Rand) {
 	}
 	bad.canaryHost = unreachableHost
 	m.sidecar.writeConfig(bad)
-	var result reload.Result
+	var result struct {
+		Failed string `json:"failed"`
+	}
 	done := make(chan error, 1)
 	go func() { done <- m.sidecar.control("POST /v1/reload", object{"window": 3 * time.Second}, &result) }()
 	for pause := 50 * time.Millisecond; len(done) == 0; pause += pause / 2 {

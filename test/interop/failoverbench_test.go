@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/test/harness"
 )
 

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/internal/cluster/election"
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/test/harness"
 )

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/cmd/nodetest"
-	"github.com/sluicemq/sluice/control"
 	generator "github.com/sluicemq/sluice/internal/bench"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/test/harness"
 )
 

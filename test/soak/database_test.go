@@ -14,10 +14,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/test/harness/netns"
 	"github.com/sluicemq/sluice/test/harness/postgres"
 	"github.com/sluicemq/sluice/test/soak/ledger"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 const postgresPort = 5432

@@ -13,8 +13,8 @@ import (
 	"github.com/sluicemq/sluice/broker/assignment"
 	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/internal/routing"
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
+	"github.com/sluicemq/sluice/broker/missed"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/protocol"
 )
 

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/missed"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/missed"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 )
 
 // topicUse is what the last pass has seen of a topic such as commands-ID.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/missed"
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 )
 
 // A receiver is an edge that has joined or is listed.

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/missed"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )

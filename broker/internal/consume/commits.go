@@ -2,8 +2,8 @@ package consume
 
 import (
 	"github.com/sluicemq/sluice/broker/clients"
+	"github.com/sluicemq/sluice/broker/missed"
 	"github.com/sluicemq/sluice/broker/offsets"
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/internal/rocketmq/queueepoch"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"

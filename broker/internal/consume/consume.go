@@ -20,10 +20,10 @@ import (
 	"github.com/sluicemq/sluice/broker/internal/counters"
 	"github.com/sluicemq/sluice/broker/internal/live"
 	"github.com/sluicemq/sluice/broker/internal/routing"
+	"github.com/sluicemq/sluice/broker/missed"
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/stats"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/rocketmq/missed"
 	"github.com/sluicemq/sluice/spool"
 )
 

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/spool/segment"
 )

@@ -12,8 +12,8 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
 	"github.com/sluicemq/sluice/internal/net/link"
-	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/upstream/edge"
 )
 
 // OpenMember opens the identity of the sidecar whose store is in storeDir, for a command. The token may be nil.

@@ -3,10 +3,10 @@ package agent
 import (
 	"net/http"
 
-	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/cmd/internal/reload"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/reload"
 )
 
 // serveOrder begins an attempt, unless the order is repeated or outdated.

@@ -3,8 +3,8 @@ package agent
 import (
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/reload"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/reload"
 )
 
 // An outageWatch notices when an upstream is back whose outage has made a roll-out fail. The zero value watches nothing.

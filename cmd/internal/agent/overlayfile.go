@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/reload"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
-	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/spool/segment"
 )
 

@@ -3,10 +3,10 @@ package agent
 import (
 	"testing"
 
+	"github.com/sluicemq/sluice/cmd/internal/reload"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/status"
 )

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

@@ -9,16 +9,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/internal/props/origin"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 )
 
 func startBroker(t *testing.T, settings ...string) visitor {

@@ -5,8 +5,8 @@ import (
 	"encoding/base64"
 	"unicode/utf8"
 
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/internal/props/origin"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/console/source"
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 )
 
 // maxSelectionBytes bounds the body of a replay or drop.

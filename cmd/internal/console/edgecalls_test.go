@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/fleet"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 )
 
 func TestAnExcerptIsBoundedAndSkipsOddItems(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 )
 
 // A statusError is an error with its HTTP status.

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/props/origin"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/access"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/observe/console/source"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/observe/console/source"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func (c *Console) node(r *request) (any, error) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/broker/topics"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/cmd/internal/node"
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/control"
 )
 
 // A member is one node of the cluster. It keeps its directory and ports across restarts.

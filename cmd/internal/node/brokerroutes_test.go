@@ -22,7 +22,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // A routingCore is a name server and an unreplicated broker whose file has the keys in member.more, with a Kafka cluster behind it.

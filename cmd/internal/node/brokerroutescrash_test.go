@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // recordsDeletion matches the files that change when a broker deletes a segment, and when its route records that.

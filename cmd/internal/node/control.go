@@ -10,7 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/control"
 )
 
 // controlSockets names the control socket after the first of these roles that a node has, because nodes

@@ -7,8 +7,8 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/sidecar"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
-	"github.com/sluicemq/sluice/sidecar/lanes"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 const ordersDownlink = "sidecar.downlinks.orders={upstream: core, from: orders, to: orders}"

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/cmd/internal/reload"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/upstream"
 )

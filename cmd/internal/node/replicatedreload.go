@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/agent"
+	"github.com/sluicemq/sluice/cmd/internal/reload"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
-	"github.com/sluicemq/sluice/reload"
 	"github.com/sluicemq/sluice/sidecar"
 )
 

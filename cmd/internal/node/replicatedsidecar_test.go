@@ -25,10 +25,10 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar"
-	"github.com/sluicemq/sluice/sidecar/edge"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // exchangeMQTT connects with MQTT 3.1.1, sends one packet, and reads until want has arrived.

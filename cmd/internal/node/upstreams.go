@@ -8,9 +8,9 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/sidecar"
-	"github.com/sluicemq/sluice/sidecar/lanes"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 func (n *Node) newUpstreams(c *configs.Config) (map[string]sidecar.Upstream, error) {

@@ -7,10 +7,10 @@ import (
 
 	"github.com/sluicemq/sluice/broker/statefile"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/lanes"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool/offline"
 	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // readers say where topics go. A store has no configuration, so its cursors and consumer offsets tell.

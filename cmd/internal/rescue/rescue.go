@@ -12,13 +12,13 @@ import (
 
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/transaction"
-	"github.com/sluicemq/sluice/internal/delivery/undelivered"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
-	"github.com/sluicemq/sluice/sidecar/lanes"
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool/archive"
 	"github.com/sluicemq/sluice/spool/offline"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/streams"
+	"github.com/sluicemq/sluice/upstream/undelivered"
 )
 
 // A Rescue is an archive.Supplement. Its exported fields are complete after the export.

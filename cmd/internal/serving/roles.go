@@ -7,9 +7,9 @@ import (
 	"net/netip"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/internal/observe/brokerstats"
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"

@@ -3,7 +3,7 @@ package controller
 import (
 	"net/http"
 
-	"github.com/sluicemq/sluice/control"
+	"github.com/sluicemq/sluice/internal/control"
 )
 
 // The routes of the control API. Each responds with a Status.

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/sluicemq/sluice/control"
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
+	"github.com/sluicemq/sluice/internal/control"
 )
 
 // Status describes the replica. It waits for neither the disk nor a peer.

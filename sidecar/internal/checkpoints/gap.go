@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // downlinkGap is reported when the upstream has deleted or lost messages that a downlink may not have fetched, or an MQTT server has lost its session.

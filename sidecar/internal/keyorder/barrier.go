@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sluicemq/sluice/sidecar/streams"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // maxBarriers bounds the barriers of one topic. A further one replaces the newest.

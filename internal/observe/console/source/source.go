@@ -2,10 +2,10 @@
 package source
 
 import (
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
-	"github.com/sluicemq/sluice/sidecar/deadletters"
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/sidecar/streams"
+	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // Sidecar is the parts of a serving sidecar, or of a broker's routes. They may be used while its spool is open.

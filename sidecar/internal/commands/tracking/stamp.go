@@ -3,8 +3,8 @@ package tracking
 import (
 	"fmt"
 
-	"github.com/sluicemq/sluice/internal/delivery/fetch"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
 // Property holds the Stamp of a stored command. No producer can set it.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
-	"github.com/sluicemq/sluice/internal/rocketmq/query"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"

@@ -1,0 +1,104 @@
+// Package lanerule parses the filter and the templates of a lane (forwarder). It imports no upstream, so that the
+// configuration can be checked without them.
+package lanerule
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/sluicemq/sluice/broker/filter"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/http/httpapi"
+	"github.com/sluicemq/sluice/upstream/template"
+)
+
+// DefaultProfile names the link profile that every upstream has.
+const DefaultProfile = "default"
+
+// PropertySeries is the httpapi.SeriesOf a message in a filter. It is not stored.
+const PropertySeries = "HTTP_RELAY_SERIES"
+
+// A Rule is a lanes.Rule or a configs.Lane, which describe the fields.
+type Rule struct {
+	Topics         []string
+	Upstream       string
+	Failover       []string
+	Rename, Filter string
+	Set, Remove    []string
+	Body           string
+}
+
+// Compiled has the parsed texts of a Rule. The zero value forwards all messages unchanged.
+type Compiled struct {
+	Selector  *filter.Program // nil: all messages
+	Transform *Transform      // nil: none
+	rename    template.Template
+
+	seriesFilter string // the filter's text if it mentions PropertySeries
+}
+
+// Compile parses r. The error begins with the name of the field, in lower case, and a colon.
+func (r Rule) Compile() (c Compiled, err error) {
+	if r.Filter != "" {
+		if c.Selector, err = filter.Parse(r.Filter); err != nil {
+			return c, fmt.Errorf("filter: %w", err)
+		}
+	}
+	if strings.Contains(r.Filter, PropertySeries) {
+		c.seriesFilter = r.Filter
+	}
+	if c.rename, err = template.Parse(r.Rename); err != nil {
+		return c, fmt.Errorf("rename: %w", err)
+	}
+	for _, field := range c.rename.Fields() {
+		if field != "topic" {
+			return c, fmt.Errorf("rename: {%s} cannot be part of a topic's name; {topic} and {host} can", field)
+		}
+	}
+	if _, err = c.NameOf("topic"); err != nil {
+		return c, err
+	}
+	c.Transform, err = newTransform(r)
+	return c, err
+}
+
+// Selects reports whether the filter lets a message with these properties pass.
+func (c *Compiled) Selects(properties []byte) bool {
+	if c.seriesFilter != "" {
+		properties = c.withSeries(properties)
+	}
+	return c.Selector == nil || c.Selector.Match(properties)
+}
+
+// withSeries returns the properties that the filter may use, including PropertySeries. It leaves out the others,
+// because properties beyond the size limit match no filter.
+func (c *Compiled) withSeries(properties []byte) []byte {
+	series := httpapi.SeriesOf(properties)
+	if series == "" {
+		return properties
+	}
+	used := message.AppendPropertiesIf(nil, properties, func(name []byte) bool { return strings.Contains(c.seriesFilter, string(name)) })
+	used = message.AppendProperty(used, PropertySeries, series)
+	if len(used) > message.MaxPropertiesLen {
+		return properties
+	}
+	return used
+}
+
+// WithoutSeries returns a filter that passes all messages except those of a series, whose name never has a quote.
+// In a release that lacks PropertySeries, the filter passes all.
+func WithoutSeries(series string) string {
+	return fmt.Sprintf("%s IS NULL OR %[1]s <> '%s'", PropertySeries, series)
+}
+
+// NameOf returns a topic's name at the upstream.
+func (c *Compiled) NameOf(topic string) (string, error) {
+	if c.rename == nil {
+		return topic, nil
+	}
+	name := string(c.rename.AppendTo(nil, &message.Message{Topic: topic}))
+	if err := message.ValidateTopic(name); err != nil {
+		return "", fmt.Errorf("rename: %w", err)
+	}
+	return name, nil
+}

@@ -1,0 +1,178 @@
+package lanes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/streams"
+)
+
+// Resend makes one attempt with dead letters of one queue, on a track of their own, and returns what
+// upstream.Sender.Send returns. The lane renames and transforms them, and they are scheduled as live
+// data. It must not be called twice at once for one upstream and queue.
+func (s *Set) Resend(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
+	return outcome(s.resend(ctx, name, letters, resendOptions{track: replayTrack}))
+}
+
+// SendHeld is Resend for messages that have waited behind a blocked key or for their due time. No upstream has refused them,
+// so they are rejected only if other messages get through.
+func (s *Set) SendHeld(ctx context.Context, name string, ms []message.Message) (accepted int, err error) {
+	return outcome(s.resend(ctx, name, ms, resendOptions{track: replayTrack, unrefused: true}))
+}
+
+// Retry is Resend for letters that are on trial without an operator's order. Their first refusal ends the attempt.
+func (s *Set) Retry(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
+	return outcome(s.resend(ctx, name, letters, resendOptions{track: replayTrack, once: true}))
+}
+
+// resendOptions say how messages go that are not read at a cursor.
+type resendOptions struct {
+	track     int
+	unrefused bool
+	once      bool
+	wanted    func() bool // may be nil; asked when a batch has its permit
+}
+
+var errNotWanted = errors.New("the messages are no longer to be sent")
+
+func outcome(r forward.Result) (accepted int, err error) {
+	rejected := forward.Rejection(r.Err)
+	if rejected == nil {
+		return r.Accepted, r.Err
+	}
+	exported := &upstream.RejectedError{Reason: rejected.Reason, NotBefore: rejected.NotBefore}
+	if rejected.Letter == (forward.Letter{}) {
+		return r.Accepted, exported
+	}
+	return r.Accepted, rejection{exported, rejected}
+}
+
+// A rejection is the exported error, and the one that also says what is left of the letter.
+type rejection struct {
+	*upstream.RejectedError
+	detailed *forward.RejectedError
+}
+
+func (r rejection) Unwrap() []error { return []error{r.RejectedError, r.detailed} }
+
+// resend returns the result of the last batch, with the accepted messages of all.
+func (s *Set) resend(ctx context.Context, name string, letters []message.Message, o resendOptions) (r forward.Result) {
+	var accepted int
+	var err error
+	for restarts := 0; accepted < len(letters) && err == nil; {
+		r = s.resendBatch(ctx, name, letters[accepted:], o, r.Probe)
+		accepted, err = accepted+r.Accepted, r.Err
+		switch {
+		case r.Blocked != nil && r.Blocked.OthersPass:
+			wake.Sleep(ctx, max(r.Blocked.Pause, r.RetryAfter))
+			err = ctx.Err()
+		case r.Probe, errors.Is(err, forward.ErrNextTrial):
+			err = nil
+		case errors.Is(err, forward.ErrRestart) && restarts < freeRestarts:
+			restarts, err = restarts+1, nil
+		}
+	}
+	r.Accepted, r.Err = accepted, err
+	return r
+}
+
+func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Message, o resendOptions, probe bool) (result forward.Result) {
+	topic := letters[0].Topic
+	r, policy := s.plan.Load().route(name, topic), s.o.Policy(topic)
+	if r == nil {
+		return forward.Result{Err: fmt.Errorf("no route leads from %s to %s; configure one, or use 'sluice upstream transfer'", topic, name)}
+	} else if r.err != nil {
+		return forward.Result{Err: r.err}
+	}
+	independent := s.independent(s.spool.LookupQueue([]byte(topic), letters[0].QueueID))
+	sent := s.withPermit(ctx, r, independent, demand{class: classOf(policy), live: true, trial: o.once}, func(t *transmission) {
+		defer context.AfterFunc(ctx, t.cancel)()
+		if o.wanted != nil && !o.wanted() {
+			t.weigh(0, 0)
+			result.Err = errNotWanted
+			return
+		}
+		t.chooseLedger(r)
+		if probe {
+			t.limit.Messages, t.limit.Bytes, t.looksAhead = probeReach, probeReachBytes, true
+		}
+		_, result.Err = s.loadCorrections(t, r, o.track, letters)
+		if result.Err != nil {
+			return
+		}
+		var b buffer
+		for i := 0; i < min(len(letters), t.limit.Messages) && b.bytes < t.limit.Bytes; i++ {
+			if err := b.add(&letters[i], r.Transform, &t.corrections, s); err != nil && i == 0 {
+				result.Err = &forward.RejectedError{Reason: err.Error()}
+				return
+			} else if err != nil {
+				break
+			}
+		}
+		t.outgoing = len(b.out)
+		t.weigh(b.bytes, b.bytes)
+		batch := r.batch(t.owner.source(name, topic, letters[0].QueueID, o.track), policy, b.out)
+		batch.Unrefused, batch.Probe, batch.OwnSeries = o.unrefused, probe, t.entry.independent()
+		batch.Once, batch.KeepsContent = o.once, s.o.Reject != nil && o.track == replayTrack
+		batch.KeepKeyOrder = batch.KeepKeyOrder || policy.Order == streams.LatestWins
+		result = t.start(batch).Wait()
+		t.complete(result)
+		if result.Accepted > 0 {
+			s.timestamps.Delivered(&t.corrections, letters[result.Accepted-1].QueueOffset+1)
+		}
+	})
+	if !sent {
+		result.Err = fmt.Errorf("%w: %s is %s", forward.ErrUnavailable, name, r.schedulers[0].status().State)
+	}
+	return result
+}
+
+// A waiter is a client that blocks for a single permit.
+type waiter struct {
+	woken   wake.Signal
+	permits chan *transmission
+	done    chan struct{} // closed when the waiter has no more use for a permit
+
+	independent bool
+}
+
+func (w *waiter) ownsQueue() bool { return w.independent }
+
+func (w *waiter) wake() { w.woken.Notify() }
+
+func (w *waiter) use(_ context.Context, t *transmission) {
+	select {
+	case w.permits <- t:
+		w.wake()
+		<-w.done
+	default:
+	}
+}
+
+// withPermit calls send with a permit for the route. It returns false if none comes within StallAfter, or a reload
+// has removed the route's scheduler.
+func (s *Set) withPermit(ctx context.Context, r *route, independent bool, d demand, send func(*transmission)) bool {
+	ctx, cancel := context.WithTimeout(ctx, r.schedulers[0].settings.Load().StallAfter)
+	defer cancel()
+	w := &waiter{wake.NewSignal(), make(chan *transmission, 1), make(chan struct{}), independent}
+	defer close(w.done)
+	all := newEntries(r, w)
+	for ctx.Err() == nil && s.plan.Load().schedulers[r.Upstream] == r.schedulers[0] {
+		wake.SleepOr(ctx, min(all.enqueue(d), time.Second), w.woken)
+		select {
+		case t := <-w.permits:
+			all.withdraw()
+			send(t)
+			return true
+		default:
+		}
+	}
+	all.withdraw()
+	return false
+}

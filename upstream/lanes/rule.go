@@ -1,0 +1,101 @@
+package lanes
+
+import (
+	"bytes"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
+)
+
+// PropertyFrom names the upstream from which a message came down. It is not sent back there.
+const PropertyFrom = "SLUICE_FROM"
+
+// PropertyLocal marks a record that is only for local consumers. No lane forwards or counts it.
+const PropertyLocal = "SLUICE_LOCAL"
+
+// Forwarded says whether a topic's messages go upstream at all: system, retry and dead-letter
+// topics are local matters, except for traces.
+func Forwarded(topic string) bool {
+	return (!message.IsSystemTopic(topic) || topic == message.TopicTrace) && !strings.HasPrefix(topic, message.RetryPrefix) &&
+		!strings.HasPrefix(topic, message.DeadLetterPrefix)
+}
+
+func localOnly(properties []byte) bool {
+	_, ok := message.Property(properties, PropertyLocal)
+	return ok
+}
+
+// A rule is a Rule with its texts parsed.
+type rule struct {
+	Rule
+	lanerule.Compiled
+
+	formerNames []string // of the upstream, which messages from its downlinks may still carry
+	brokerID    string   // see Options.InBroker
+}
+
+// Check tells what is wrong with the filter or the templates. The error begins with the name of
+// the field, in lower case, and a colon.
+func (r Rule) Check() error {
+	_, err := r.compile()
+	return err
+}
+
+func (r Rule) compile() (*rule, error) {
+	compiled, err := lanerule.Rule(r).Compile()
+	return &rule{Rule: r, Compiled: compiled}, err
+}
+
+// Matches tells whether one of the patterns has the topic.
+func (r *Rule) Matches(topic string) bool {
+	return slices.ContainsFunc(r.Topics, func(pattern string) bool {
+		ok, _ := path.Match(pattern, topic)
+		return ok
+	})
+}
+
+// wants tells whether a message with these properties is to be forwarded.
+func (r *rule) wants(properties []byte) bool {
+	if bytes.Contains(properties, []byte("SLUICE_")) {
+		from, down := message.Property(properties, PropertyFrom)
+		if localOnly(properties) || hasReturned(properties, r.brokerID) || down && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from)) || slices.Contains(r.formerNames, string(from))) {
+			return false
+		}
+	}
+	return r.Selects(properties)
+}
+
+type rules []*rule
+
+// of returns the rules that count for a topic, one for each upstream.
+func (rs rules) of(topic string) (found rules) {
+	if !Forwarded(topic) {
+		return nil
+	}
+	for _, r := range rs {
+		switch {
+		case found.to(r.Upstream) != nil, r.brokerID != "" && StaysInBroker(topic):
+		case forward.Implicit(topic):
+			found = append(found, &rule{Rule: Rule{Upstream: r.Upstream, Failover: r.Failover}, brokerID: r.brokerID})
+		case r.Matches(topic):
+			found = append(found, r)
+		}
+	}
+	return found
+}
+
+func (rs rules) to(upstream string) *rule {
+	for _, r := range rs {
+		if r.Upstream == upstream {
+			return r
+		}
+	}
+	return nil
+}
+
+// join tells whether there is a lane from a topic to an upstream.
+func (rs rules) join(upstream, topic string) bool { return rs.of(topic).to(upstream) != nil }

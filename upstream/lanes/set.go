@@ -1,0 +1,349 @@
+package lanes
+
+import (
+	"context"
+	"iter"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
+	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/streams"
+	"github.com/sluicemq/sluice/upstream/timestamps"
+	"github.com/sluicemq/sluice/upstream/undelivered"
+)
+
+// Streams is what lanes need of streams.Table, where the methods are described.
+type Streams interface {
+	Floor(q *spool.Queue) int64
+	Passed(q *spool.Queue)
+	Acknowledged(upstream string, q *spool.Queue, from, to int64)
+	Lost(ctx context.Context, gap streams.Gap) error
+	Backlog(q *spool.Queue, from int64) (messages, bytes int64, oldest time.Duration)
+}
+
+// Letters is what lanes need of deadletters.Store, where the methods are described.
+type Letters interface {
+	Park(ctx context.Context, upstream string, m *message.Message, key []byte, reason string) error
+	Concerns(upstream, topic string) bool
+	Hold(ctx context.Context, upstream string, m *message.Message, key []byte) (held bool, err error)
+	Blocked(upstream, topic string) (keys int)
+	Transfer(from, to string) error
+	Discard(ctx context.Context, upstream string) error
+}
+
+// Commands tells which messages are commands whose own time to live is over.
+type Commands interface {
+	Expired(m *message.Message) bool
+	// Withholds is Expired for a message that is about to be sent, and counts it.
+	Withholds(m *message.Message) bool
+}
+
+// noCommands serves a store that has none.
+type noCommands struct{}
+
+func (noCommands) Expired(*message.Message) bool   { return false }
+func (noCommands) Withholds(*message.Message) bool { return false }
+
+// Options configure a Set. FS and the fields after Logger are optional.
+type Options struct {
+	Settings
+	Dir      string     // for the lanes' own files; made when the first is written
+	FS       segment.FS // nil: the operating system's
+	Policy   func(topic string) *streams.Policy
+	Streams  Streams
+	Letters  Letters
+	Accepted func() int64 // messages taken from producers so far
+	Logger   *slog.Logger
+
+	// InBroker is the id under which a broker forwards from its own store, or "" in a sidecar. A broker's retention
+	// can delete unsent messages; see RecordDeletions.
+	InBroker string
+	// WaitingEdges (may be nil) returns the connected edges that a broker has made keep messages for an upstream's routes.
+	WaitingEdges func(upstream string) []string
+	// Handover says that a successor waits for the stop, which then does not wait for an upstream that is down.
+	Handover bool
+	// Ledger returns the ledger that the senders of an upstream use, also for a name that is no longer
+	// configured. Without it, lost messages are not sent again and a rename starts new broker cursors.
+	Ledger func(upstream string) *upstream.Ledger
+	// Period (may be nil) returns times between which the messages in [from, to) of a queue were stored, once a broker has
+	// deleted them. Both are zero if that is unknown.
+	Period func(q *spool.Queue, from, to int64) (first, last time.Time)
+	// CopyAt (may be nil) returns the message.Message.CopyID of the record at a log offset.
+	CopyAt func(logOffset int64) uint64
+	// Commands (may be nil) leaves out the commands whose own time to live is over. They count as filtered.
+	Commands Commands
+	// Age returns how long a record has certainly been in the log. Without it, no Message Expiry Interval runs out.
+	Age func(logOffset int64) time.Duration
+	// Retained is mqtt.Door.OwnRetained, or nil without an MQTT input.
+	Retained iter.Seq[*message.Message]
+	// HasTopic (may be nil) is false for a topic that has been deleted, whose lanes the status leaves out.
+	HasTopic func(topic string) bool
+	// Delayed (may be nil) returns, by topic, the number of messages that are not due yet.
+	Delayed func() map[string]int64
+	// Fetches (may be nil) reports whether a downlink gets responses from an upstream.
+	Fetches func(upstream string) bool
+	// TakesCommands (may be nil) reports whether a downlink fetches an upstream's commands.
+	TakesCommands func(upstream string) bool
+	// GaveUp is streams.Table.GaveUp. Without it, a message that was given up just before a crash can look lost.
+	GaveUp func(upstream string, m *message.Message) bool
+	// Expiry holds back messages that may have expired, and brings back those that a wrong clock has expired.
+	Expiry Expiry
+	// DelayLevels apply to records that still have a delay level; nil means RocketMQ's.
+	DelayLevels message.DelayLevels
+	// Defer durably keeps a delayed message that an upstream cannot hold, and sends it when it is due.
+	// Without it, such a message becomes a dead letter.
+	Defer func(ctx context.Context, upstream string, m *message.Message, until time.Time) error
+	// Reject (may be nil) replaces Letters.Park for an upstream's rejections, and needs LeftoverSpace. deadletters.Store has both.
+	Reject        func(ctx context.Context, upstream string, m *message.Message, key []byte, r *forward.RejectedError) error
+	LeftoverSpace func() bool
+	// Barrier returns the offset from which a queue must not be forwarded yet, or math.MaxInt64. It is
+	// called for each batch, and again shortly while it holds messages back.
+	Barrier func(upstream string, q *spool.Queue) int64
+	// Independent reports whether a queue has one series of relayed requests, or those of one edge. It takes no lock.
+	Independent func(q *spool.Queue) bool
+	// Losses returns the sidecar's numbers of gap records and dead letters. Without it, no edge reports are sent.
+	Losses func() (gaps, deadLetters int64)
+	// Dropped is streams.Table.Dropped, for edge reports.
+	Dropped func() (messages int64, newest time.Time)
+	// Report returns the sidecar's problems and undelivered messages, for edge reports and Drain. The caller may
+	// change the list. Without it, only the backlog counts as undelivered.
+	Report func() (health.List, undelivered.Summary)
+}
+
+// A Set forwards each local queue to the upstreams that the rules name, as queues come into being. Its
+// methods may be called concurrently.
+//
+// Lock order: operating, mu, forwarder.mu, ledger.saving, scheduler.mu, ledger.mu or tick.mu. All others are leaves.
+type Set struct {
+	o       Options
+	spool   *spool.Spool
+	opened  time.Time // a replica makes a new Set at each promotion
+	read    reader
+	pacer   *pacer
+	planner planner
+	plan    atomic.Pointer[plan]
+	keyed   atomic.Int32 // forwarders that keep keys in memory
+	hurried atomic.Int32 // callers of SuspendLinger
+	changed wake.Signal  // wakes Run
+	due     wake.Signal  // wakes maintain
+	losses  lossQueue
+
+	timestamps *timestamps.Table
+
+	operating longlock.Mutex // one change of settings or cursors at a time
+	history   history
+	releases  map[string]release  // by upstream
+	retiring  map[laneKey]release // changed under mu too, so that either lock allows a read
+
+	mu       sync.Mutex
+	lanes    map[laneKey]*lane // those of former rules too
+	known    int               // queues that have their forwarders
+	applying bool              // cursors may change their names, so no forwarder is added
+}
+
+// New creates the lanes of the existing queues, and starts nothing.
+func New(o Options, sp *spool.Spool) (*Set, error) {
+	if o.FS == nil {
+		o.FS = segment.OS()
+	}
+	if o.Commands == nil {
+		o.Commands = noCommands{}
+	}
+	s := &Set{
+		o: o, spool: sp, opened: time.Now(), read: sp.Read, pacer: newPacer(o.Accepted), changed: wake.NewSignal(), due: wake.NewSignal(),
+		lanes: map[laneKey]*lane{}, releases: map[string]release{}, retiring: map[laneKey]release{},
+	}
+	s.planner.woken = wake.NewSignal()
+	s.plan.Store(&plan{})
+	if err := s.history.open(o.FS, filepath.Join(o.Dir, "upstreams.json"), o.Logger); err != nil {
+		return nil, err
+	}
+	if err := s.Check(o.Settings); err != nil {
+		return nil, err
+	}
+	table, err := timestamps.Open(sp, o.FS, filepath.Join(o.Dir, "timestamps.json"), o.Logger)
+	if err != nil {
+		return nil, err
+	}
+	s.timestamps = table
+	s.Apply(o.Settings)
+	s.o.Settings = Settings{} // or replaced senders would never be freed
+	s.warnOfOrphans()
+	return s, nil
+}
+
+// Run runs senders, schedulers and forwarders until ctx ends or a sender fails permanently.
+func (s *Set) Run(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for worker := range plannerWorkers {
+		group.Go(func() error { s.planner.work(ctx, worker); return nil })
+	}
+	group.Go(func() error { s.maintain(ctx); return nil })
+	group.Go(func() error { s.timestamps.Run(ctx); return nil })
+	group.Go(func() error { s.watchTrends(ctx); return nil })
+	group.Go(func() error { s.runRevivals(ctx); return nil })
+	group.Go(func() error { s.followClock(ctx); return nil })
+	hourly := time.NewTicker(time.Hour)
+	defer hourly.Stop()
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		for _, sched := range s.plan.Load().schedulers {
+			if sender := sched.sender.Load(); !sender.running {
+				sender.running = true
+				group.Go(func() error { return sender.run(sched.name) })
+				group.Go(func() error { sched.followReroutes(sender); return nil })
+				group.Go(func() error { sched.followLink(sender); return nil })
+				group.Go(func() error { s.keepContact(sched, sender); return nil })
+			}
+			if !sched.running {
+				sched.running = true
+				group.Go(func() error { sched.run(ctx, s.learnTime); return nil })
+			}
+		}
+		more := s.addForwardersLocked()
+		s.mu.Unlock()
+		select {
+		case <-ctx.Done():
+		case <-more:
+		case <-s.changed:
+		case <-hourly.C: // a host without a clock counts its day by this
+			s.saveQuotas()
+		}
+	}
+	s.stopSenders()
+	defer s.saveQuotas()
+	return group.Wait()
+}
+
+// stopPeriod is how long a shutdown waits for acknowledgements, so that the next start need not repeat them.
+const stopPeriod = 2 * time.Second
+
+func (s *Set) stopSenders() {
+	deadline := time.Now().Add(stopPeriod)
+	for _, sched := range s.plan.Load().schedulers {
+		for !sched.idle() && (!s.o.Handover || !sched.down()) && time.Now().Before(deadline) {
+			time.Sleep(time.Millisecond)
+		}
+		sched.retire()
+	}
+}
+
+// maintain repairs losses and removes the cursors of former lanes.
+func (s *Set) maintain(ctx context.Context) {
+	for ctx.Err() == nil {
+		wake.SleepOr(ctx, min(s.repairLosses(ctx), s.retire(ctx)), s.due)
+	}
+}
+
+func (s *Set) saveQuotas() {
+	for _, sched := range s.plan.Load().schedulers {
+		sched.saveQuota()
+	}
+}
+
+// addForwardersLocked gives new queues their forwarders. The channel is closed when there are more queues.
+func (s *Set) addForwardersLocked() <-chan struct{} {
+	if s.applying {
+		return nil
+	}
+	queues, more := s.spool.QueuesAfter(s.known)
+	s.known += len(queues)
+	for _, q := range queues {
+		for _, r := range s.plan.Load().routes(q.Topic()) {
+			key := laneKey{r.Upstream, q.Topic()}
+			if s.lanes[key] == nil {
+				s.lanes[key] = &lane{set: s, laneKey: key, added: true}
+			}
+			l := s.lanes[key]
+			l.route.CompareAndSwap(nil, r)
+			f := l.forwarderLocked(q)
+			if f == nil {
+				f = newForwarder(l, q)
+				l.forwarders = append(l.forwarders, f)
+			}
+			// The cursor retains messages from now on. The forwarder asks again, and reports an error.
+			_, _ = s.spool.Cursor(r.Upstream, q, s.startOffset(r.rule, q))
+			f.wake()
+		}
+	}
+	return more
+}
+
+// activeLanes returns the forwarders of the current rules, also for queues that Run has not seen yet.
+func (s *Set) activeLanes() map[*lane][]*forwarder {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.addForwardersLocked()
+	active := make(map[*lane][]*forwarder, len(s.lanes))
+	for _, l := range s.lanes {
+		if l.route.Load() != nil {
+			active[l] = l.forwarders
+		}
+	}
+	return active
+}
+
+// forwarder returns nil if the queue has never had a lane to the upstream in this process.
+func (s *Set) forwarder(upstream string, q *spool.Queue) *forwarder {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.addForwardersLocked()
+	if l := s.lanes[laneKey{upstream, q.Topic()}]; l != nil {
+		return l.forwarderLocked(q)
+	}
+	return nil
+}
+
+// Readers names the upstreams that have a lane for a topic, and so a cursor in each of its queues.
+// It takes no lock.
+func (s *Set) Readers(topic string) (names []string) {
+	for _, r := range s.plan.Load().rules.of(topic) {
+		names = append(names, r.Upstream)
+	}
+	return names
+}
+
+// CanDelay reports whether a topic has upstreams, and all of them hold delayed messages until they are due.
+// It takes no lock.
+func (s *Set) CanDelay(topic string) bool {
+	routes := s.plan.Load().routes(topic)
+	for _, r := range routes {
+		for _, sched := range r.schedulers {
+			if canDelay := sched.sender.Load().CanDelay; canDelay == nil || !canDelay() {
+				return false
+			}
+		}
+	}
+	return len(routes) > 0
+}
+
+// Queues returns the number of queues that a topic has at the first of its upstreams that knows it.
+func (s *Set) Queues(ctx context.Context, topic string) (int, bool) {
+	for _, r := range s.plan.Load().routes(topic) {
+		if n, err := r.schedulers[0].sender.Load().QueuesOf(ctx, r.topic); err == nil && n > 0 {
+			return n, true
+		}
+	}
+	return 0, false
+}
+
+// measure returns the size of n of the messages from a cursor on, and the age of the first.
+func (s *Set) measure(c *spool.Cursor, n int64) (bytes int64, oldest time.Duration) {
+	all, bytes, oldest := s.o.Streams.Backlog(c.Queue(), c.Offset())
+	if n < all {
+		bytes = bytes / all * n
+	}
+	return bytes, oldest
+}

@@ -1,0 +1,118 @@
+package postgres
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"unicode/utf8"
+
+	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/forward"
+)
+
+// maxTime is the end of the year 9999, in Unix milliseconds.
+const maxTime = 253402300799999
+
+// A row is a message in values that PostgreSQL accepts. A nil slice is NULL.
+type row struct {
+	time                           int64 // in Unix milliseconds
+	origin, topic, orderingKey, id []byte
+	body, rawBody                  []byte // exactly one is nil
+	properties                     []byte // a JSON object
+
+	topicBuffer, propertyBuffer []byte
+}
+
+// fill makes r the row of a message, valid until the next call. edge is the origin of one that no edge has forwarded.
+func (r *row) fill(t *forward.Transfer, spooled *message.Message, edge []byte) error {
+	m, err := t.Export(spooled)
+	if err != nil {
+		return err
+	}
+	if r.time = m.CorrectedBornTime(); r.time < 0 || r.time > maxTime { // a producer can state any
+		r.time = min(max(m.CorrectedStoreTime(), 0), maxTime)
+	}
+	if r.origin = origin.Of(spooled.Properties); len(r.origin) == 0 {
+		r.origin = edge
+	}
+	r.topicBuffer = append(r.topicBuffer[:0], m.Topic...)
+	r.origin, r.topic = validText(r.origin), validText(r.topicBuffer)
+	r.splitProperties(m.Properties, cmp.Or(t.KeyProperty, t.OrderingKey))
+	switch {
+	case fitsJSONB(m.Body):
+		r.body, r.rawBody = m.Body, nil
+	case m.Body == nil:
+		r.body, r.rawBody = nil, []byte{}
+	default:
+		r.body, r.rawBody = nil, m.Body
+	}
+	return nil
+}
+
+// splitProperties sets the columns that come from properties. keyProperty, if not empty, names the ordering key.
+func (r *row) splitProperties(properties []byte, keyProperty string) {
+	var key, shardingKey []byte
+	object := r.propertyBuffer[:0]
+	message.EachProperty(properties, func(name, value []byte) bool {
+		if string(name) == keyProperty {
+			key = value
+		}
+		switch string(name) {
+		case message.PropertyUniqueKey:
+			r.id = validText(value)
+		case message.PropertyShardingKey:
+			shardingKey = value
+		case forward.PropertyEdge, origin.Property, identity.PropertyVia:
+		default:
+			object = appendString(append(appendString(append(object, ','), validText(name)), ':'), validText(value))
+		}
+		return true
+	})
+	if key == nil {
+		key = shardingKey
+	} else if shardingKey != nil && !bytes.Equal(key, shardingKey) {
+		object = appendString(append(object, `,"`+message.PropertyShardingKey+`":`...), validText(shardingKey))
+	}
+	r.orderingKey, r.properties, r.propertyBuffer = validText(key), nil, object
+	if len(object) > 0 {
+		object[0] = '{'
+		r.propertyBuffer = append(object, '}')
+		r.properties = r.propertyBuffer
+	}
+}
+
+// validText returns value with \xNN for each byte that the type text cannot hold, so that different keys stay different.
+func validText(value []byte) []byte {
+	if bytes.IndexByte(value, 0) < 0 && utf8.Valid(value) {
+		return value
+	}
+	var valid []byte
+	for len(value) > 0 {
+		c, n := utf8.DecodeRune(value)
+		if c == 0 || c == utf8.RuneError && n == 1 {
+			valid = fmt.Appendf(valid, `\x%02x`, value[0])
+		} else {
+			valid = append(valid, value[:n]...)
+		}
+		value = value[n:]
+	}
+	return valid
+}
+
+// appendString appends valid text as a JSON string.
+func appendString(dst, value []byte) []byte {
+	dst = append(dst, '"')
+	for _, c := range value {
+		switch {
+		case c == '"' || c == '\\':
+			dst = append(dst, '\\', c)
+		case c < ' ':
+			dst = fmt.Appendf(dst, `\u%04x`, c)
+		default:
+			dst = append(dst, c)
+		}
+	}
+	return append(dst, '"')
+}
