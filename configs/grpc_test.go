@@ -31,7 +31,7 @@ func TestUnusableGRPCListenerIsRejected(t *testing.T) {
 		"{roles: [namesrv], grpc: {listen: ':8081'}}": "role broker or sidecar",
 		"grpc: {listen: '8081'}":                      "grpc.listen",
 		"grpc: {listen: '127.0.0.1:10911'}":           "broker.listen",
-		"{roles: [sidecar], grpc: {listen: ':8081'}, sidecar: {doors: {rocketmq: {listen: ''}}}}": "RocketMQ input",
+		"{roles: [sidecar], grpc: {listen: ':8081'}, sidecar: {inputs: {rocketmq: {listen: ''}}}}": "RocketMQ input",
 	} {
 		if _, err := (configs.Loader{}).Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want an error about %s", text, err, want)

@@ -27,7 +27,7 @@ sidecar:
   upstreams:
     a: {kind: rocketmq, namesrv: ["a:1"], `+c.upstream+`}
     b: {kind: rocketmq, namesrv: ["b:1"]}
-  lanes: [{topics: [t], upstream: a, `+c.lane+`}]
+  routes: [{topics: [t], upstream: a, `+c.lane+`}]
 `)}.Load()
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v", c, err)

@@ -95,7 +95,7 @@ func TestUpstreamsAndLanesOfAFileReplaceTheDefaults(t *testing.T) {
 sidecar:
   upstreams:
     jet: {kind: nats, url: "nats://127.0.0.1:4222", stream: EDGE}
-  lanes: [{topics: [a, b-*], upstream: jet}]
+  routes: [{topics: [a, b-*], upstream: jet}]
 `)})
 	if len(c.Sidecar.Upstreams) != 1 || len(c.Sidecar.Lanes) != 1 {
 		t.Fatalf("%+v", c.Sidecar)
@@ -111,14 +111,14 @@ sidecar:
 
 func TestEnvironmentReachesIntoUpstreams(t *testing.T) {
 	c := load(t, Loader{
-		File: write(t, "sidecar:\n  upstreams:\n    my-core: {kind: rocketmq, namesrv: [a:1]}\n  lanes: [{topics: ['*'], upstream: my-core}]\n"),
+		File: write(t, "sidecar:\n  upstreams:\n    my-core: {kind: rocketmq, namesrv: [a:1]}\n  routes: [{topics: ['*'], upstream: my-core}]\n"),
 		Environ: []string{
 			"SLUICE_SIDECAR_UPSTREAMS_MY_CORE_NAMESRV=b:1, c:2",
 			"SLUICE_SIDECAR_UPSTREAMS_MY_CORE_BACKOFF_MAX=7s",
 			"SLUICE_SIDECAR_UPSTREAMS_JET_KIND=nats",
 			"SLUICE_SIDECAR_UPSTREAMS_JET_URL=nats://127.0.0.1:4222",
 			"SLUICE_SIDECAR_UPSTREAMS_JET_STREAM=EDGE",
-			"SLUICE_SIDECAR_LANES=[{topics: [x], upstream: jet}, {topics: ['*'], upstream: my-core}]",
+			"SLUICE_SIDECAR_ROUTES=[{topics: [x], upstream: jet}, {topics: ['*'], upstream: my-core}]",
 		},
 	})
 	core := c.Sidecar.Upstreams["my-core"]
@@ -167,7 +167,7 @@ func TestProblemsNameKeyPlaceAndWayOut(t *testing.T) {
 	}{
 		{name: "misspelt key", file: "broker:\n  lisen: a:1\n", want: []string{":2: broker.lisen: unknown key", "broker.listen"}},
 		{name: "key on the wrong level", file: "broker:\n  segment: 1MiB\n", want: []string{"unknown key", ".store.segment"}},
-		{name: "key in a lane", file: "sidecar:\n  lanes:\n    - {topic: [a], upstream: core}\n", want: []string{":3: sidecar.routes[0].topic: unknown key", "sidecar.routes[0].topics"}},
+		{name: "key in a lane", file: "sidecar:\n  routes:\n    - {topic: [a], upstream: core}\n", want: []string{":3: sidecar.routes[0].topic: unknown key", "sidecar.routes[0].topics"}},
 		{name: "key in an upstream", set: []string{"sidecar.upstreams.core.ulr=x"}, want: []string{"--set: sidecar.upstreams.core.ulr", "sidecar.upstreams.core.url"}},
 		{name: "two at once", file: "dta: x\nrols: y\n", want: []string{":1: dta", "mean data", ":2: rols", "mean roles"}},
 		{name: "variable", env: []string{"SLUICE_BROKER_LISEN=x"}, want: []string{"env SLUICE_BROKER_LISEN: unknown variable", "SLUICE_BROKER_LISTEN"}},

@@ -10,7 +10,7 @@ import (
 )
 
 func httpUpstream(keys string) string {
-	return "{roles: [sidecar], sidecar: {upstreams: {up: {kind: http, " + keys + "}}, lanes: [{topics: ['*'], upstream: up}]}}"
+	return "{roles: [sidecar], sidecar: {upstreams: {up: {kind: http, " + keys + "}}, routes: [{topics: ['*'], upstream: up}]}}"
 }
 
 func TestHTTPUpstreamErrors(t *testing.T) {

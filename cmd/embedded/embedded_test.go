@@ -63,8 +63,8 @@ func TestCloseReleasesTheDataDirectory(t *testing.T) {
 	defer stopCore()
 	o := embedded.Options{Set: []string{
 		"roles=[sidecar]", "data=" + t.TempDir(), "sidecar.store.segment=16MiB", "sidecar.store.index=false",
-		"sidecar.doors.rocketmq.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0",
-		"sidecar.upstreams.core={kind: rocketmq, namesrv: [" + core + "]}", "sidecar.lanes=[{topics: ['*'], upstream: core}]",
+		"sidecar.inputs.rocketmq.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0",
+		"sidecar.upstreams.core={kind: rocketmq, namesrv: [" + core + "]}", "sidecar.routes=[{topics: ['*'], upstream: core}]",
 	}}
 	for range 2 {
 		n, err := embedded.Start(o)

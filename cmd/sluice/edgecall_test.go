@@ -34,7 +34,7 @@ func TestCommandsForAnEdgeAtTheCore(t *testing.T) {
 	call(t, nil, "init", "--address", harness.FreeAddr(t), "-c", core).want(t, exitOK)
 	startInitializedCore(t, core)
 	call(t, nil, "join", tokenOf(t, core), "-c", edge, "--id", "a").want(t, exitOK)
-	environ := []string{"SLUICE_SIDECAR_DOORS_HTTP_LISTEN=127.0.0.1:0", "SLUICE_SIDECAR_DOORS_ROCKETMQ_LISTEN=", "SLUICE_SIDECAR_STORE_SEGMENT=16MiB"}
+	environ := []string{"SLUICE_SIDECAR_INPUTS_HTTP_LISTEN=127.0.0.1:0", "SLUICE_SIDECAR_INPUTS_ROCKETMQ_LISTEN=", "SLUICE_SIDECAR_STORE_SEGMENT=16MiB"}
 	sidecar := nodetest.StartWith(t, nodetest.ProcessOptions{Loader: configs.Loader{File: edge, Environ: environ}})
 	atCore := func(line string) result {
 		return call(t, nil, append(strings.Fields(line), "-c", core, "--timeout", "1m")...)

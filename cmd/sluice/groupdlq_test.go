@@ -78,8 +78,8 @@ func TestRedeliveryAtSidecar(t *testing.T) {
 	fixture.Slow(t)
 	t.Parallel()
 	addr := harness.FreeAddr(t)
-	nodetest.Start(t, nil, t.TempDir(), "roles=sidecar", "sidecar.doors={rocketmq: {listen: '"+addr+"'}, http: {listen: '127.0.0.1:0'}}",
-		"sidecar.upstreams={core: {kind: rocketmq, namesrv: ['"+harness.FreeAddr(t)+"']}}", "sidecar.lanes=[{topics: ['*'], upstream: core}]")
+	nodetest.Start(t, nil, t.TempDir(), "roles=sidecar", "sidecar.inputs={rocketmq: {listen: '"+addr+"'}, http: {listen: '127.0.0.1:0'}}",
+		"sidecar.upstreams={core: {kind: rocketmq, namesrv: ['"+harness.FreeAddr(t)+"']}}", "sidecar.routes=[{topics: ['*'], upstream: core}]")
 	c := &groupCluster{t: t, namesrv: addr, brokers: []string{addr}}
 	c.connect()
 	c.expect("cluster list", exitOK, "master "+addr)

@@ -46,7 +46,7 @@ func TestJoinChangesOnlyThePackagesExampleAddress(t *testing.T) {
 		}
 	}
 
-	fixture.WriteFile(t, file, "roles: [sidecar]\ndata: "+t.TempDir()+"\nsidecar: {upstreams: {hq: {kind: rocketmq, token: '${file:/nonexistent}'}}, lanes: [{topics: [a], upstream: hq}]}")
+	fixture.WriteFile(t, file, "roles: [sidecar]\ndata: "+t.TempDir()+"\nsidecar: {upstreams: {hq: {kind: rocketmq, token: '${file:/nonexistent}'}}, routes: [{topics: [a], upstream: hq}]}")
 	failsWithoutChange(t, dir, exitOK, "joined as", "join", token, "-c", file)
 }
 

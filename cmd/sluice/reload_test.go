@@ -66,9 +66,9 @@ reload: {watch: false, window: 0s}
 sidecar:
   store: {segment: 1MiB, max_bytes: 32MiB, index: false}
   max_message: 64KiB
-  doors: {rocketmq: {listen: ""}, http: {listen: %q}}
+  inputs: {rocketmq: {listen: ""}, http: {listen: %q}}
   upstreams: {%s: {kind: nats, stream: EDGE, create_stream: true, backoff: {min: 10ms, max: 100ms}, %s}}
-  lanes: [{topics: ["*"], upstream: %[3]s}]
+  routes: [{topics: ["*"], upstream: %[3]s}]
   %[5]s
 `, o.data, o.door, upstream, way, more), 0o600))
 }

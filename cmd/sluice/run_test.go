@@ -67,9 +67,9 @@ namesrv: {listen: %q}
 broker: {listen: %q, namesrv: [%q], store: {segment: 8MiB}}
 sidecar:
   store: {segment: 8MiB, max_bytes: 80MiB}
-  doors: {rocketmq: {listen: %q}, http: {listen: %q}}
+  inputs: {rocketmq: {listen: %q}, http: {listen: %q}}
   upstreams: {core: {kind: rocketmq, namesrv: [%q]}}
-  lanes: [{topics: ["*"], upstream: %s}]
+  routes: [{topics: ["*"], upstream: %s}]
 `, level, r.namesrv, r.broker, r.namesrv, r.door, r.http_, r.namesrv, lane)
 	fixture.WriteFile(r.t, r.file, text)
 }

@@ -69,7 +69,7 @@ func TestSimulateFindsTheUpstreamsOfStreams(t *testing.T) {
 sidecar:
   streams: [{name: plant, topics: ["plant-*"]}, {name: local, topics: [cache]}]
   upstreams: {a: {kind: rocketmq, namesrv: ["a:1"]}, b: {kind: rocketmq, namesrv: ["b:1"]}}
-  lanes: [{topics: ["*-alarms"], upstream: a}, {topics: [plant-7], upstream: b}]
+  routes: [{topics: ["*-alarms"], upstream: a}, {topics: [plant-7], upstream: b}]
 `, "--json", "--rate=plant=1/s:1B", "--rate=local=1/s:1B", "--rate=default=1/s:1B"))
 	if got := fmt.Sprint(p.Streams[0].Upstreams, p.Streams[1].Upstreams, p.Streams[2].Upstreams); got != "[a b] [] [a]" {
 		t.Error(got)

@@ -48,7 +48,7 @@ func TestTLSFlags(t *testing.T) {
 	fixture.Slow(t)
 	t.Parallel()
 	cert, key := fixture.Certificate(t)
-	s := startSidecar(t, "sidecar.doors.rocketmq.tls={cert: "+cert+", key: "+key+"}")
+	s := startSidecar(t, "sidecar.inputs.rocketmq.tls={cert: "+cert+", key: "+key+"}")
 	s.line("send t x --tls-ca "+cert).want(t, exitOK, "SEND_OK")
 	s.line("consume t -g g --from first --count 1 --tlsca "+cert).want(t, exitOK, "x")
 	s.line("bench send t --count 1 --tls-insecure").want(t, exitOK, "1 messages")
@@ -73,7 +73,7 @@ func TestAUnixSocketNeedsNoTLS(t *testing.T) {
 	t.Parallel()
 	cert, key := fixture.Certificate(t)
 	socket := filepath.Join(t.TempDir(), "s")
-	s := startSidecar(t, "sidecar.doors.rocketmq.tls={cert: "+cert+", key: "+key+", required: true}", "sidecar.doors.rocketmq.unix.path="+socket)
+	s := startSidecar(t, "sidecar.inputs.rocketmq.tls={cert: "+cert+", key: "+key+", required: true}", "sidecar.inputs.rocketmq.unix.path="+socket)
 	call(t, nil, "send", "t", "x", "-n", "unix:"+socket).want(t, exitOK, "SEND_OK")
 	call(t, nil, "topic", "list", "-n", s.addr).want(t, exitFailure, "requires TLS")
 }

@@ -28,7 +28,7 @@ type testServer struct {
 func startSidecar(t *testing.T, settings ...string) *testServer {
 	data := t.TempDir()
 	addr := nodetest.Start(t, nil, data, append([]string{
-		"roles=sidecar", "sidecar.doors.rocketmq.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0",
+		"roles=sidecar", "sidecar.inputs.rocketmq.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0",
 		"sidecar.upstreams={core: {kind: nats, stream: S, " + unreachable(t) + "}}",
 	}, settings...)...).Addr(node.SidecarRocketMQ)
 	return &testServer{t, addr, data, []string{"-n", addr, "--timeout", "1m"}}

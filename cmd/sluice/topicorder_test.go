@@ -51,7 +51,7 @@ func TestChangingTheWriteQueuesOfAFIFOTopicWarnsOfItsBacklog(t *testing.T) {
 }
 
 func TestFIFOTopicOfASidecarWithoutGroupsChangesWithoutAWarning(t *testing.T) {
-	edge := nodetest.Start(t, nil, t.TempDir(), "roles=sidecar", "sidecar.doors.rocketmq.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0")
+	edge := nodetest.Start(t, nil, t.TempDir(), "roles=sidecar", "sidecar.inputs.rocketmq.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0")
 	c := &groupCluster{t: t, namesrv: edge.Addr(nodetest.SidecarRocketMQ)}
 	c.expect("topic create ledger --type fifo --queues 2", exitOK)
 	c.expect("send ledger x", exitOK)

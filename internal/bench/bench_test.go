@@ -80,7 +80,7 @@ func TestPullReadsWhatSendStored(t *testing.T) {
 	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		target := newTarget()
-		n := nodetest.Start(t, target.Network, t.TempDir(), "sidecar.lanes=[{topics: [other], upstream: core}]")
+		n := nodetest.Start(t, target.Network, t.TempDir(), "sidecar.routes=[{topics: [other], upstream: core}]")
 		for _, listener := range []nodetest.ListenerName{nodetest.Broker, nodetest.SidecarRocketMQ} {
 			target.Addr, target.Conns = n.Addr(listener), 3
 			_, err := Pull(t.Context(), PullOptions{target, 0, 32})

@@ -134,17 +134,17 @@ func (s build) broker(name string, flush flushMode) speedServer {
 const sidecarConfig = `roles: [sidecar]
 sidecar:
   upstreams: {core: {kind: rocketmq, namesrv: [%[1]q]}}
-  lanes: [{topics: [other], upstream: core}]
+  routes: [{topics: [other], upstream: core}]
 `
 
 // sidecar returns a sidecar that stores what its RocketMQ input accepts in the default stream.
 func (s build) sidecar(flush flushMode) speedServer {
-	const inputs = `  doors: {rocketmq: {listen: %[1]q, vip_channel: false}, http: {listen: ""}}`
+	const inputs = `  inputs: {rocketmq: {listen: %[1]q, vip_channel: false}, http: {listen: ""}}`
 	return speedServer{s.name + " sidecar", overRemoting, flush, 1, s.starter(sidecarConfig + inputs + "\n  flush: " + string(flush))}
 }
 
 func (s build) mqttSidecar(ack string) speedServer {
-	const inputs = `  doors: {rocketmq: {listen: "127.0.0.1:0"}, http: {listen: ""}, mqtt: {listen: %[1]q, routes: [{filter: "#", topic: telemetry}]}}`
+	const inputs = `  inputs: {rocketmq: {listen: "127.0.0.1:0"}, http: {listen: ""}, mqtt: {listen: %[1]q, topic_map: [{filter: "#", topic: telemetry}]}}`
 	stream := "\n  streams: [{name: all, topics: [telemetry], ack: " + ack + "}]"
 	return speedServer{s.name + ", ack: " + ack, overMQTT, "", 1, s.starter(sidecarConfig + inputs + stream)}
 }

@@ -97,9 +97,9 @@ func fillSidecarByKey(b *testing.B, p programs, upstreamKeys string, bodies []st
 	p.startSluice(b, input, fmt.Sprintf(`
 roles: [sidecar]
 sidecar:
-  doors: {rocketmq: {listen: %q}, http: {listen: %q}}
+  inputs: {rocketmq: {listen: %q}, http: {listen: %q}}
   upstreams: {core: {%s, backoff: {min: 1s, max: 1s}}}
-  lanes: [{topics: ["*"], upstream: core}]
+  routes: [{topics: ["*"], upstream: core}]
 `, freeAddress(b), input, upstreamKeys))
 	for batch := range slices.Chunk(bodies, fillBatch) {
 		var lines bytes.Buffer

@@ -50,8 +50,8 @@ func (s *site) startCore() {
 
 func (s *site) startEdge() {
 	s.edge = nodetest.Start(s.t, s.network, filepath.Join(s.root, "edge"), "roles=[sidecar]", "sidecar.default_queues=1",
-		"sidecar.doors.rocketmq.listen="+edgeAddr, "sidecar.doors.mqtt.listen="+mqttAddr, "sidecar.max_message=256KiB",
-		"sidecar.upstreams.core={kind: rocketmq, namesrv: ["+namesrvAddr+"]}", "sidecar.lanes=[{topics: ['*'], upstream: core}]")
+		"sidecar.inputs.rocketmq.listen="+edgeAddr, "sidecar.inputs.mqtt.listen="+mqttAddr, "sidecar.max_message=256KiB",
+		"sidecar.upstreams.core={kind: rocketmq, namesrv: ["+namesrvAddr+"]}", "sidecar.routes=[{topics: ['*'], upstream: core}]")
 	synctest.Wait()
 }
 

@@ -32,7 +32,7 @@ reload: {watch: false, window: 0s}
 sidecar:
   max_message: 64KiB
   store: {segment: 1MiB, index: false}
-  doors:
+  inputs:
     rocketmq: {listen: "%s", unix: {path: "%s", users: [%d]}}
     http: {listen: "%s", unix: {path: "%s", mode: owner}}
   upstreams: {core: {kind: rocketmq, namesrv: ["%s"]}}

@@ -28,10 +28,10 @@ func enableMQTT(t *testing.T, config, address string) {
 	text, err := os.ReadFile(config)
 	must(t, err)
 	input := fmt.Appendf(nil, `mqtt: {listen: %q, feeds: [{topic: commands, publish: "valve/{key}"}]}`, address)
-	if bytes.Contains(text, []byte("doors: {")) {
-		text = bytes.Replace(text, []byte("doors: {"), fmt.Appendf(nil, "doors: {%s, ", input), 1)
+	if bytes.Contains(text, []byte("inputs: {")) {
+		text = bytes.Replace(text, []byte("inputs: {"), fmt.Appendf(nil, "inputs: {%s, ", input), 1)
 	} else {
-		text = bytes.Replace(text, []byte("doors:\n"), fmt.Appendf(nil, "doors:\n    %s\n", input), 1)
+		text = bytes.Replace(text, []byte("inputs:\n"), fmt.Appendf(nil, "inputs:\n    %s\n", input), 1)
 	}
 	must(t, os.WriteFile(config, text, 0o600))
 }

@@ -162,7 +162,7 @@ func startForwarder(t *testing.T, upstreams map[string]string) forwarder {
 		list = append(list, fmt.Sprintf("%s: {kind: mqtt, backoff: {min: 20ms, max: 100ms}, %s}", name, keys))
 		lanes = append(lanes, fmt.Sprintf(`{topics: [%[1]s, "%[1]s-*"], upstream: %[1]s}`, name))
 	}
-	f.Config = harness.WriteConfig(t, "sidecar", `{roles: [sidecar], data: %q, sidecar: {doors: {rocketmq: {listen: %q}, http: {listen: %q}}, upstreams: {%s}, lanes: [%s]}}`,
+	f.Config = harness.WriteConfig(t, "sidecar", `{roles: [sidecar], data: %q, sidecar: {inputs: {rocketmq: {listen: %q}, http: {listen: %q}}, upstreams: {%s}, routes: [%s]}}`,
 		t.TempDir(), f.RocketMQ, f.HTTP, strings.Join(list, ", "), strings.Join(lanes, ", "))
 	f.Start()
 	return f

@@ -37,9 +37,9 @@ func (s *commandedShop) run() {
 	s.inputs = s.last.Next().String()
 	s.shop = s.startShop(identity("a"), s.store, "sidecar.default_queues=1", "sidecar.max_message=4KiB", "access.unsigned_remote_operators=true",
 		"sidecar.store.segment=64KiB", "sidecar.store.max_bytes=256KiB",
-		"sidecar.downlinks.commands={upstream: core, from: commands, tags: 'all || {edge}'}", "sidecar.doors.http.listen="+s.inputs+":9801",
-		"sidecar.doors.http.anonymous=true",
-		"sidecar.doors.mqtt={listen: '"+s.inputs+":1883', anonymous: true, feeds: [{topic: commands, publish: valve}]}")
+		"sidecar.downlinks.commands={upstream: core, from: commands, tags: 'all || {edge}'}", "sidecar.inputs.http.listen="+s.inputs+":9801",
+		"sidecar.inputs.http.anonymous=true",
+		"sidecar.inputs.mqtt={listen: '"+s.inputs+":1883', anonymous: true, feeds: [{topic: commands, publish: valve}]}")
 	s.local = s.dial(s.newHost(), nil)
 	s.local.broker = s.inputs + ":9876"
 	time.Sleep(10 * time.Second)

@@ -19,7 +19,7 @@ import (
 
 const (
 	webUpstream = "sidecar.upstreams.web={kind: http, url: 'http://10.0.0.1:8099/in'}"
-	toWeb       = "sidecar.lanes: [{topics: ['*'], upstream: core}, {topics: [t], upstream: web%s}]"
+	toWeb       = "sidecar.routes: [{topics: ['*'], upstream: core}, {topics: [t], upstream: web%s}]"
 )
 
 // A webServer is the upstream web. It rejects the messages that contain "new" until it is repaired.
@@ -74,7 +74,7 @@ func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
 		"a topic of another broker group": {ownTopic, func(c *core, _ *managedShop) {
 			c.admin.callAt(secondBroker, send(protocol.SendMessageV2, "orders-late", "x"))
 		}},
-		"a right": {"sidecar.lanes: [{topics: [u, '*'], upstream: core}]", func(c *core, _ *managedShop) {
+		"a right": {"sidecar.routes: [{topics: [u, '*'], upstream: core}]", func(c *core, _ *managedShop) {
 			c.update(enroll.Update{Send: []string{"t", "u"}}, "late")
 		}},
 		"its own file": {"sidecar.upstreams.web.rate: 1MiB", func(_ *core, late *managedShop) {
@@ -94,7 +94,7 @@ func TestLateEdgeTriesAgainWhenItsCauseIsGone(t *testing.T) {
 
 				late := &managedShop{core: s.core, dir: t.TempDir()}
 				token := s.core.token(&enroll.Identity{Edge: "late", Send: []string{"t"}, Receive: []string{"orders-*"}})
-				late.run("sidecar.lanes=[{topics: [t], upstream: core}]", "sidecar.upstreams.core.token="+token.Text())
+				late.run("sidecar.routes=[{topics: [t], upstream: core}]", "sidecar.upstreams.core.token="+token.Text())
 				s.core.wantListed("late", "own file rollout-failed")
 				all := s.core.Broker().Edges().Manager().Rollouts()
 				wantText(t, fmt.Sprint(all[0].Failures([]fleet.Edge{s.core.listed("late").Edge})), "{late r")
@@ -157,7 +157,7 @@ func TestCorrectedServerGetsEachMessageOnce(t *testing.T) {
 func TestOldFaultsDoNotCountAgainstAnOverlay(t *testing.T) {
 	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
-		s := startManaged(t, webUpstream, "sidecar.lanes=[{topics: ['*'], upstream: core}, {topics: [t], upstream: web}]", "reload.window=5s")
+		s := startManaged(t, webUpstream, "sidecar.routes=[{topics: ['*'], upstream: core}, {topics: [t], upstream: web}]", "reload.window=5s")
 		s.core.startWeb()
 		s.send("denied", "waits")
 		s.send("t", "new")
@@ -166,7 +166,7 @@ func TestOldFaultsDoNotCountAgainstAnOverlay(t *testing.T) {
 			s.send("t", "new") // an acknowledgement hides the denial for a moment
 			text := "sidecar.upstreams.core.daily_budget: %dGiB"
 			if i%2 == 1 {
-				text = "sidecar.lanes: [{topics: ['*'], upstream: core, set: [n=%d]}, {topics: [t], upstream: web, set: [n=1]}]"
+				text = "sidecar.routes: [{topics: ['*'], upstream: core, set: [n=%d]}, {topics: [t], upstream: web, set: [n=1]}]"
 			}
 			wantText(t, s.roll(fleet.Rollout{Text: fmt.Sprintf(text, i+1)}), "done")
 		}
@@ -176,7 +176,7 @@ func TestOldFaultsDoNotCountAgainstAnOverlay(t *testing.T) {
 func TestRoutesWithoutMessagesNeedAllowDrop(t *testing.T) {
 	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
-		s := startManaged(t, webUpstream, "sidecar.lanes=[{topics: [t], upstream: core}, {topics: [alarm, 'fire-*'], upstream: web}]", "reload.window=1s")
+		s := startManaged(t, webUpstream, "sidecar.routes=[{topics: [t], upstream: core}, {topics: [alarm, 'fire-*'], upstream: web}]", "reload.window=1s")
 		s.core.startWeb()
 		for _, c := range [][2]string{
 			{"{topics: ['fire-*'], upstream: web}", "no route forwards alarm"},
@@ -184,7 +184,7 @@ func TestRoutesWithoutMessagesNeedAllowDrop(t *testing.T) {
 			{"{topics: [fire-1], upstream: web, filter: 'a = 1'}, {topics: ['*'], upstream: web}", "a new filter keeps messages of fire-1"},
 			{"{topics: [alarm, 'f*'], upstream: web}", "done"},
 		} {
-			wantText(t, s.roll(fleet.Rollout{Text: "sidecar.lanes: [{topics: [t], upstream: core}, " + c[0] + "]"}), c[1])
+			wantText(t, s.roll(fleet.Rollout{Text: "sidecar.routes: [{topics: [t], upstream: core}, " + c[0] + "]"}), c[1])
 		}
 	})
 }

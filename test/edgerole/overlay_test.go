@@ -88,7 +88,7 @@ func TestHarmfulOverlaysStopTheirRollout(t *testing.T) {
 		cases := [][2]string{
 			{"sidecar.downlinks.d: {upstream: core, from: payroll}", "has no permission to access Topic:payroll"},
 			{"sidecar.downlinks.d: {upstream: core, from: 'commands-{edge}'}", "downlink d does not work"}, // the topic does not exist
-			{"sidecar.lanes: [{topics: ['*'], upstream: core, rename: payroll}]", "rejected: upstream core would deny the route of t"},
+			{"sidecar.routes: [{topics: ['*'], upstream: core, rename: payroll}]", "rejected: upstream core would deny the route of t"},
 			{"sidecar.upstreams.core.daily_budget: 300KiB", "is used up"},
 			{"sidecar.upstreams.core.daily_budget: 250KiB", "cuts the edge off"},
 			{"sidecar.upstreams.core.rate: 1", "cuts the edge off"},
@@ -120,7 +120,7 @@ func TestOverlayThatBreaksARouteUnderTrafficIsRolledBack(t *testing.T) {
 			s := startManaged(t, "sidecar.upstreams.down={kind: rocketmq, namesrv: ['10.0.0.1:1']}")
 			s.send("t", "before")
 			time.Sleep(time.Second)
-			s.begin(fleet.Rollout{Text: "sidecar.lanes: " + lanes, AllowDrop: true})
+			s.begin(fleet.Rollout{Text: "sidecar.routes: " + lanes, AllowDrop: true})
 			time.Sleep(10 * time.Second)
 			s.send("t", large)
 			wantText(t, s.await(), cause)
@@ -151,8 +151,8 @@ func TestOverlayDropsMessagesOnlyWhenAllowed(t *testing.T) {
 			"sidecar.streams: [{name: new, topics: [denied], max_messages: 1, when_full: drop-oldest}]",
 			"sidecar.streams: [{name: new, topics: [denied], order: latest-wins}]",
 			"sidecar.removed_streams.discard: [new]",
-			"sidecar.lanes: [{topics: [t], upstream: core}]",
-			"sidecar.lanes: [{topics: ['*'], upstream: core, filter: 'a = 1'}]",
+			"sidecar.routes: [{topics: [t], upstream: core}]",
+			"sidecar.routes: [{topics: ['*'], upstream: core, filter: 'a = 1'}]",
 		}
 		for _, text := range dropping {
 			wantText(t, s.roll(fleet.Rollout{Text: text}), "needs --allow-drop")
@@ -172,10 +172,10 @@ func TestFilterOnARelayedTopicMustBeAllowed(t *testing.T) {
 	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		s := startManaged(t, "sidecar.upstreams.out={kind: http, url: 'http://10.0.0.1:1'}", "sidecar.downlinks.d={upstream: core, from: commands}",
-			"sidecar.lanes=[{topics: [t, commands], upstream: core}, {topics: [commands], upstream: out}]")
+			"sidecar.routes=[{topics: [t, commands], upstream: core}, {topics: [commands], upstream: out}]")
 		s.core.admin.must(send(protocol.SendMessageV2, "commands", "waits"))
 		time.Sleep(time.Minute)
-		const lanes = "sidecar.lanes: [{topics: [t], upstream: core}, {topics: [commands], upstream: out, filter: '%s'}]"
+		const lanes = "sidecar.routes: [{topics: [t], upstream: core}, {topics: [commands], upstream: out, filter: '%s'}]"
 		wantText(t, s.roll(fleet.Rollout{Text: fmt.Sprintf(lanes, "a = 1")}), "a new filter keeps messages of commands from upstream out")
 		wantText(t, s.roll(fleet.Rollout{Text: fmt.Sprintf(lanes, "")}), "done") // commands never went back to the core
 	})

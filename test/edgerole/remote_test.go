@@ -75,7 +75,7 @@ func TestResponsesOfAnEdgeHoldNoSecret(t *testing.T) {
 		s := c.joinShop(identity("shop"), managed, "log.level=debug",
 			`sidecar.upstreams.web={kind: http, url: "http://10.0.0.1:1/in?key=hunter2", token: hunter2, headers: [{name: X-Key, value: hunter2}]}`,
 			`sidecar.upstreams.hub={kind: nats, url: "nats://user:hunter2@10.0.0.1:2", stream: S}`,
-			`sidecar.lanes=[{topics: [t], upstream: core}, {topics: [t], upstream: web}, {topics: [t], upstream: hub}]`)
+			`sidecar.routes=[{topics: [t], upstream: core}, {topics: [t], upstream: web}, {topics: [t], upstream: hub}]`)
 		s.send("t", "x")
 		time.Sleep(10 * time.Second)
 		for _, route := range []string{"/v1/status", "/v1/upstreams", fleet.ConfigRoute, fleet.LogRoute} {

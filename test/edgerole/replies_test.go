@@ -29,8 +29,8 @@ func TestEachInputRepliesToARequestOfTheCore(t *testing.T) {
 		c.admin.must(send(protocol.SendMessageV2, "commands", "for nobody"))
 		host := c.last.Next().String()
 		s := c.startShop(identity("a"), t.TempDir(), "sidecar.default_queues=1", "sidecar.downlinks.in={upstream: core, from: commands, to: in, tags: a}",
-			"sidecar.doors.http.listen="+host+":9801", "sidecar.doors.http.anonymous=true",
-			"sidecar.doors.mqtt={listen: '"+host+":1883', anonymous: true, feeds: [{topic: in, publish: 'valve/{reply}'}]}")
+			"sidecar.inputs.http.listen="+host+":9801", "sidecar.inputs.http.anonymous=true",
+			"sidecar.inputs.mqtt={listen: '"+host+":1883', anonymous: true, feeds: [{topic: in, publish: 'valve/{reply}'}]}")
 		lan := c.newHost()
 		office, asker := connect(t, client.Options{NameServers: []string{nameServer}, Network: c.newHost(), Signer: signer("admin")})
 		ask := func(input string, answer func()) {

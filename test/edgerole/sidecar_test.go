@@ -40,7 +40,7 @@ func (c *core) startShop(id *enroll.Identity, dir string, settings ...string) *s
 func (c *core) runShop(network, host sockets.Network, dir string, settings ...string) *shop {
 	input := c.last.String() + ":9876"
 	s := &shop{t: c.t, Node: nodetest.Start(c.t, network, dir, append([]string{
-		"roles=[sidecar]", "sidecar.doors.http.listen=", "sidecar.doors.rocketmq.listen=" + input, "sidecar.doors.rocketmq.anonymous=true",
+		"roles=[sidecar]", "sidecar.inputs.http.listen=", "sidecar.inputs.rocketmq.listen=" + input, "sidecar.inputs.rocketmq.anonymous=true",
 	}, settings...)...)}
 	s.client, s.producer = connect(c.t, client.Options{NameServers: []string{input}, Network: host})
 	return s

@@ -90,9 +90,9 @@ access: {unsigned_remote_operators: true}
 sidecar:
   max_message: 256KiB
   store: {segment: 1MiB}
-  doors: {rocketmq: {listen: %q, anonymous: true}, http: {listen: %q, anonymous: true}, tail: {files: [{paths: [%q], topic: %s}]}}
+  inputs: {rocketmq: {listen: %q, anonymous: true}, http: {listen: %q, anonymous: true}, tail: {files: [{paths: [%q], topic: %s}]}}
   upstreams: {core: {kind: rocketmq, namesrv: ["%s"], backoff: {min: 100ms, max: 500ms}}}
-  lanes: [{topics: ["*"], upstream: core}]
+  routes: [{topics: ["*"], upstream: core}]
 `, data, s.edge.Addr(cluster.RocketMQPort), s.edge.Addr(cluster.HTTPPort), s.log, viaEdge, strings.Join(s.core.NameServers, `", "`))
 }
 

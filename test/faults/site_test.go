@@ -59,7 +59,7 @@ data: %s
 sidecar:
   store: {segment: 16MiB}
   upstreams: {up: {%s, timeout: 3s, backoff: {min: 1s, max: 5s}}}
-  lanes: [{topics: ["*"], upstream: up}]
+  routes: [{topics: ["*"], upstream: up}]
 `, t.TempDir(), k.config)
 	s.newDisk()
 	s.startServer()

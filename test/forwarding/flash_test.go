@@ -56,9 +56,9 @@ func TestTrickleWritesFewPagesOfState(t *testing.T) {
 				core := k.start(t, m.network, "east", localHost)
 				text, err := json.Marshal(object{"roles": []string{"sidecar"}, "sidecar": object{
 					"store": object{"segment": "256KiB", "index": false}, "max_message": "64KiB",
-					"doors":     object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
+					"inputs":    object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
 					"upstreams": object{"core": core.settings(localHost)},
-					"lanes":     []object{{"topics": topics, "upstream": "core", "filter": "TAGS IS NULL"}},
+					"routes":    []object{{"topics": topics, "upstream": "core", "filter": "TAGS IS NULL"}},
 				}})
 				m.sidecar = newSidecar(t, newLink(t, m.network, k, 0))
 				fixture.Must(t, err, os.WriteFile(m.sidecar.loader.File, text, 0o600))

@@ -178,9 +178,9 @@ func startInput(t *testing.T, network *memnet.Network, name, _ string) cluster {
 func (c *inputCluster) writeConfig() {
 	text, err := json.Marshal(object{"roles": []string{"sidecar"}, "sidecar": object{
 		"store": object{"segment": "1MiB", "index": false}, "max_message": maxBody, "default_queues": queuesPerBroker,
-		"doors":     object{"rocketmq": object{"listen": c.rocketMQ}, "http": object{"listen": c.address}},
+		"inputs":    object{"rocketmq": object{"listen": c.rocketMQ}, "http": object{"listen": c.address}},
 		"upstreams": object{"none": object{"kind": "http", "url": "http://" + net.JoinHostPort(unreachableHost, "1")}},
-		"lanes":     []object{{"topics": []string{"unused"}, "upstream": "none"}},
+		"routes":    []object{{"topics": []string{"unused"}, "upstream": "none"}},
 	}})
 	must(c.t, err)
 	must(c.t, os.WriteFile(c.loader.File, text, 0o600))

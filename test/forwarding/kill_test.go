@@ -34,7 +34,7 @@ func TestKillRepeatsNothingThatWasAcknowledged(t *testing.T) {
 				core := k.start(t, m.network, "east", localHost)
 				text, err := json.Marshal(object{"roles": []string{"sidecar"}, "sidecar": object{
 					"store": object{"segment": "256KiB", "index": false}, "max_message": "64KiB",
-					"doors":     object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
+					"inputs":    object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
 					"upstreams": object{"core": core.settings(localHost)},
 				}})
 				m.sidecar = newSidecar(t, newLink(t, m.network, k, 0))

@@ -88,7 +88,7 @@ func (l load) start(t *testing.T) *model {
 	m.sidecar = newSidecar(t, m.link)
 	text, err := json.Marshal(object{"roles": []string{"sidecar"}, "sidecar": object{
 		"store": object{"segment": "8MiB", "index": false}, "max_message": "64KiB", "default_queues": 1,
-		"doors":     object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
+		"inputs":    object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
 		"upstreams": object{"core": m.config.cluster.settings(linkHost)},
 		"streams":   []object{{"name": "alarms", "topics": []string{"alarm"}, "priority": 10}},
 	}})

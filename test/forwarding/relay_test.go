@@ -39,8 +39,8 @@ func startRelay(t *testing.T, network *memnet.Network, number, to int, change fu
 	upstream := object{"kind": "http", "url": "http://" + relayAddress(to, 1) + "/v1/topics/{topic}/messages"}
 	keys := object{
 		"edge_id": fmt.Sprint("relay", number), "store": object{"segment": "1MiB", "index": false}, "max_message": "64KiB", "default_queues": 1,
-		"doors":     object{"rocketmq": object{"listen": r.rocketMQ}, "http": object{"listen": r.http}},
-		"upstreams": object{"next": upstream}, "lanes": []object{{"topics": []string{"*"}, "upstream": "next"}},
+		"inputs":    object{"rocketmq": object{"listen": r.rocketMQ}, "http": object{"listen": r.http}},
+		"upstreams": object{"next": upstream}, "routes": []object{{"topics": []string{"*"}, "upstream": "next"}},
 	}
 	if change != nil {
 		change(keys, upstream)
@@ -171,7 +171,7 @@ func TestWrongPasswordAtAnHTTPInputShowsWithoutAMessage(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
 		startRelay(t, network, 2, 3, func(sidecar, _ object) {
-			sidecar["doors"].(object)["http"].(object)["users"] = []object{{"user": "u", "password": "right"}}
+			sidecar["inputs"].(object)["http"].(object)["users"] = []object{{"user": "u", "password": "right"}}
 		})
 		for number, password := range map[int]string{4: "right", 5: "wrong"} {
 			edge := startRelay(t, network, number, 2, func(_, upstream object) { upstream["user"], upstream["password"] = "u", password })

@@ -97,8 +97,8 @@ func (c config) text() ([]byte, error) {
 		store["max_age"] = "1s"
 	}
 	return json.Marshal(object{"roles": []string{"sidecar"}, "sidecar": object{
-		"store": store, "flush_window": cmp.Or(c.flushWindow, "0s"), "max_message": "64KiB", "upstreams": upstreams, "lanes": lanes, "streams": streams,
-		"doors": object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
+		"store": store, "flush_window": cmp.Or(c.flushWindow, "0s"), "max_message": "64KiB", "upstreams": upstreams, "routes": lanes, "streams": streams,
+		"inputs": object{"rocketmq": object{"listen": rocketMQInput}, "http": object{"listen": httpInput}},
 	}})
 }
 

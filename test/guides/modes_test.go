@@ -28,7 +28,7 @@ controller: {listen: "", peer_listen: "%s"}
 broker: {listen: "%s", namesrv: ["%[2]s"], store: {segment: 8MiB, index: false}}
 sidecar:
   store: {segment: 8MiB}
-  doors: {rocketmq: {listen: ""}, http: {listen: "%[5]s"}}
+  inputs: {rocketmq: {listen: ""}, http: {listen: "%[5]s"}}
   upstreams: {core: {kind: rocketmq, namesrv: ["%[2]s"]}}
 `, adminPassword, namesrv, harness.FreeAddr(t), harness.FreeAddr(t), input)
 	return []step{

@@ -34,9 +34,9 @@ func NewEdgeTo(t *testing.T, dir, sidecar, upstream string) *Edge {
 roles: [sidecar]
 data: %s
 sidecar: {
-  doors: {rocketmq: {listen: "%s"}, http: {listen: "%s"}},
+  inputs: {rocketmq: {listen: "%s"}, http: {listen: "%s"}},
   upstreams: {up: {%s}},
-  lanes: [{topics: ["*"], upstream: up}],
+  routes: [{topics: ["*"], upstream: up}],
   %s}
 `, dir, e.RocketMQ, e.HTTP, upstream, sidecar)
 	return e

@@ -55,9 +55,9 @@ func NewSidecarPair(t *testing.T, dirs [2]string, namesrv string) [2]*Replica {
 	return newPair(t, "sidecar", func(i int, r *Replica) string {
 		r.HTTP = FreeAddr(t)
 		return fmt.Sprintf(`store: {dir: %q, segment: 1MiB, max_bytes: 16GiB},
-  doors: {rocketmq: {listen: %q}, http: {listen: %q}},
+  inputs: {rocketmq: {listen: %q}, http: {listen: %q}},
   upstreams: {up: {kind: rocketmq, namesrv: [%q], timeout: 30s, batch: {messages: 100}, backoff: {min: 20ms, max: 200ms}}},
-  lanes: [{topics: ["*"], upstream: up}]`, dirs[i], r.RocketMQ, r.HTTP, namesrv)
+  routes: [{topics: ["*"], upstream: up}]`, dirs[i], r.RocketMQ, r.HTTP, namesrv)
 	})
 }
 

@@ -32,14 +32,14 @@ roles: [sidecar]
 data: %[1]s/data
 sidecar:
   store: {segment: 16MiB, max_bytes: 1GiB}
-  doors:
+  inputs:
     rocketmq: {listen: ""}
     http: {listen: %[2]s}
-    mqtt: {listen: "127.0.0.1:%[3]s", routes: [{filter: "plant/#", topic: plant}], users: [{user: plc, password: secret}]}
+    mqtt: {listen: "127.0.0.1:%[3]s", topic_map: [{filter: "plant/#", topic: plant}], users: [{user: plc, password: secret}]}
     syslog: {udp: "127.0.0.1:%[4]s", tcp: "127.0.0.1:%[4]s", unix: %[1]s/log}
     tail: {files: [{paths: ["%[1]s/*.log"], topic: files}]}
   upstreams: {up: {kind: rocketmq, namesrv: [%[5]s]}}
-  lanes: [{topics: ["*"], upstream: up}]
+  routes: [{topics: ["*"], upstream: up}]
 `, g.dir, g.http, g.mqtt, g.syslog, g.up.namesrv))
 	g.start()
 	return g

@@ -88,9 +88,9 @@ func startGRPCCluster(t *testing.T) (single, pair, edge *grpcServer) {
 	edge = &grpcServer{brokers: []string{input}, upstream: single, endpoint: startGRPCNode(t, "sidecar", input, fmt.Sprintf(`roles: [sidecar]
 sidecar:
   store: {segment: 16MiB, max_bytes: 1GiB}
-  doors: {rocketmq: {listen: %s}, http: {listen: ""}}
+  inputs: {rocketmq: {listen: %s}, http: {listen: ""}}
   upstreams: {up: {kind: rocketmq, namesrv: [%s], backoff: {max: 2s}}}
-  lanes: [{topics: ["*"], upstream: up}]
+  routes: [{topics: ["*"], upstream: up}]
 `, input, namesrv))}
 	edge.remoting = connectRemoting(t, sdk.Options{NameServers: []string{input}})
 	return single, pair, edge

@@ -243,10 +243,10 @@ data: %s
 sidecar:
   flush: sync
   store: {segment: 16MiB, max_bytes: 1GiB}
-  doors: {rocketmq: {listen: %s}, http: {listen: %s}}
+  inputs: {rocketmq: {listen: %s}, http: {listen: %s}}
   upstreams:
     up: %s
-  lanes: [{topics: ["*"], upstream: up}]
+  routes: [{topics: ["*"], upstream: up}]
   %s
 `, filepath.Join(dir, "data"), s.rocketmq, door, upstream, strings.Join(more, "\n  ")))
 	s.restart = func(t *testing.T) *process {

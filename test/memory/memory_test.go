@@ -46,14 +46,14 @@ roles: [sidecar]
 data: %s
 sidecar:
   flush: async
-  doors:
+  inputs:
     rocketmq: {listen: "%s", limits: &rates %s}
     http: {listen: "%s", limits: *rates}
-    mqtt: {listen: "%s", routes: [{filter: "#", topic: t}], max_connections: %d, limits: *rates}
+    mqtt: {listen: "%s", topic_map: [{filter: "#", topic: t}], max_connections: %d, limits: *rates}
     syslog: {tcp: "%s", max_connections: %d, limits: *rates}
     tail: {files: [{paths: ["%s/*.log"], topic: files}]}
   upstreams: {up: {kind: rocketmq, namesrv: ["%s"]}}
-  lanes: [{topics: ["*"], upstream: up}]
+  routes: [{topics: ["*"], upstream: up}]
 `, t.TempDir(), s.remoting, rates, s.http, s.mqtt, 1024*factor, s.syslog, 256*factor, s.logs, upstream.Namesrv))
 	s.child.Ready(harness.BrokerAnswers(s.remoting))
 	return s

@@ -29,7 +29,7 @@ const (
 broker: {listen: %[1]q, namesrv: [%[3]q], store: {segment: 64MiB}, replication: {%[2]s}}`
 	replicatedSidecar = `roles: [sidecar]
 sidecar:
-  doors: {rocketmq: {listen: %[1]q}, http: {listen: ""}}
+  inputs: {rocketmq: {listen: %[1]q}, http: {listen: ""}}
   upstreams: {core: {kind: rocketmq, namesrv: [%[3]q]}}
   replication: {%[2]s}`
 )

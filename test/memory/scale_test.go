@@ -25,9 +25,9 @@ namesrv: {listen: "%s"}
 broker: {listen: "%s", namesrv: ["%[2]s"], flush: async}
 sidecar:
   flush: async
-  doors: {rocketmq: {listen: "%[4]s"}, http: {listen: "%s"}}
+  inputs: {rocketmq: {listen: "%[4]s"}, http: {listen: "%s"}}
   upstreams: {up: {kind: rocketmq, namesrv: ["%[2]s"]}}
-  lanes: [{topics: ["*"], upstream: up}]
+  routes: [{topics: ["*"], upstream: up}]
 `, t.TempDir(), namesrv, broker, sidecar, harness.FreeAddr(t)))
 	child.Ready(harness.BrokerAnswers(sidecar))
 	both := func(t *testing.T) {

@@ -83,7 +83,7 @@ func newEdgeHost(t *testing.T, proxy string) *host {
 	h := &host{t: t, dir: t.TempDir(), Edge: &harness.Edge{RocketMQ: harness.FreeAddr(t), HTTP: harness.FreeAddr(t)}}
 	h.env = []string{
 		"HTTPS_PROXY=http://shop:secret@" + proxy, "https_proxy=", "NO_PROXY=", "no_proxy=", "SLUICE_DATA=" + filepath.Join(h.dir, "sluice-data"),
-		"SLUICE_SIDECAR_DOORS_HTTP_LISTEN=" + h.HTTP, "SLUICE_SIDECAR_DOORS_ROCKETMQ_LISTEN=" + h.RocketMQ,
+		"SLUICE_SIDECAR_INPUTS_HTTP_LISTEN=" + h.HTTP, "SLUICE_SIDECAR_INPUTS_ROCKETMQ_LISTEN=" + h.RocketMQ,
 	}
 	return h
 }

@@ -45,7 +45,7 @@ func TestRocketMQThroughProxies(t *testing.T) {
     missing: {<<: *core, url: "%[1]s/missing"}
     down: {<<: *core, url: "%[1]s/down"}
     plain: {<<: *core, url: "%[1]s/plain"}
-  lanes:
+  routes:
     - {topics: [up], upstream: core}
     - {topics: [up], upstream: other}
     - {topics: [up], upstream: missing}
@@ -91,7 +91,7 @@ func TestJetStreamThroughProxies(t *testing.T) {
 			must(t, err)
 			edge := startEdge(t, proxy, fmt.Sprintf(`
   upstreams: {core: {kind: nats, url: %q, stream: EDGE, tls: {ca: %q}, backoff: {min: 50ms, max: 200ms}}}
-  lanes: [{topics: [up], upstream: core}]
+  routes: [{topics: [up], upstream: core}]
   downlinks: {down: {upstream: core, from: EDGE.down, to: down}}`, url, cert))
 			local := connect(t, edge.RocketMQ)
 			exchange := func(body string) {

@@ -103,7 +103,7 @@ func startEdge(t *testing.T, proxy, keys string) *harness.Edge {
 roles: [sidecar]
 data: %s
 sidecar:
-  doors: {rocketmq: {listen: %q, vip_channel: false}, http: {listen: %q}}
+  inputs: {rocketmq: {listen: %q, vip_channel: false}, http: {listen: %q}}
 %s`, t.TempDir(), e.RocketMQ, e.HTTP, keys))
 	cmd.Env = append(os.Environ(), "HTTPS_PROXY=http://shop:secret@"+proxy, "https_proxy=", "NO_PROXY=", "no_proxy=")
 	e.Child = harness.Spawn(t, "edge", cmd)

@@ -174,7 +174,7 @@ func TestStarRelaysKeysAndGapRecordsWithoutALoop(t *testing.T) {
 			fixture.Must(t, admin.CreateTopic(t.Context(), s.connect(), brokers["broker-a"], protocol.TopicConfig{
 				TopicName: topic, ReadQueueNums: 1, WriteQueueNums: 1, Perm: protocol.PermRead | protocol.PermWrite, TopicFilterType: protocol.SingleTag}))
 		}
-		s.relay("*", `sidecar.lanes=[{topics: ["*"], upstream: out}, {topics: ["*"], upstream: core}]`)
+		s.relay("*", `sidecar.routes=[{topics: ["*"], upstream: out}, {topics: ["*"], upstream: core}]`)
 		for i, r := range s.want("t", "a", "b", "c") {
 			if want := []string{"", "k", "o"}[i]; string(r.Key) != want {
 				t.Errorf("%s has the key %q, want %q", r.Value, r.Key, want)

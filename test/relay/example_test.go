@@ -88,7 +88,7 @@ func startFleet(t *testing.T, kafka, nats string) *fleet {
 		f.start(host, "connector")
 	}
 	f.await("", "join %s -c edge.yaml --data edge", f.await("", "edge token -c core.yaml --id plant-7"))
-	harness.Spawn(t, "edge", f.command("run -c edge.yaml --set sidecar.doors.rocketmq.listen= --set sidecar.doors.http.listen=%s", f.input))
+	harness.Spawn(t, "edge", f.command("run -c edge.yaml --set sidecar.inputs.rocketmq.listen= --set sidecar.inputs.http.listen=%s", f.input))
 	f.await("ok", "status --data edge")
 	return f
 }

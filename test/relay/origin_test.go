@@ -54,7 +54,7 @@ func TestOriginPassesTwoRelays(t *testing.T) {
 				toThird, third := hop(s, 3)
 				toSecond, second := hop(s, 2)
 				s.sidecar(3, s.toKafka(), append(third, "sidecar.upstreams.out.topic={origin}.{topic}",
-					`sidecar.lanes=[{topics: [t], upstream: out, set: ["site={origin}"]}]`)...)
+					`sidecar.routes=[{topics: [t], upstream: out, set: ["site={origin}"]}]`)...)
 				s.sidecar(2, toThird, second...)
 				s.sidecar(1, toSecond)
 				for i, want := range []string{"edge-1", "edge-2", ""} { // a direct message needs no property

@@ -36,9 +36,9 @@ func (s *site) start(settings ...string) *nodetest.Node {
 // sidecar starts edge-N, which forwards all to an upstream. Its inputs have the ports N001 (RocketMQ), N002 (HTTP) and N003 (MQTT).
 func (s *site) sidecar(n int, upstream string, settings ...string) *nodetest.Node {
 	return s.start(append([]string{
-		"roles=sidecar", fmt.Sprint("sidecar.edge_id=edge-", n), "sidecar.upstreams.out=" + upstream, `sidecar.lanes=[{topics: ["*"], upstream: out}]`,
-		fmt.Sprintf("sidecar.doors.rocketmq.listen=127.0.0.1:%d001", n), "sidecar.doors.http.listen=" + httpInput(n),
-		fmt.Sprintf("sidecar.doors.mqtt.listen=127.0.0.1:%d003", n), `sidecar.doors.mqtt.routes=[{filter: t, topic: t}]`,
+		"roles=sidecar", fmt.Sprint("sidecar.edge_id=edge-", n), "sidecar.upstreams.out=" + upstream, `sidecar.routes=[{topics: ["*"], upstream: out}]`,
+		fmt.Sprintf("sidecar.inputs.rocketmq.listen=127.0.0.1:%d001", n), "sidecar.inputs.http.listen=" + httpInput(n),
+		fmt.Sprintf("sidecar.inputs.mqtt.listen=127.0.0.1:%d003", n), `sidecar.inputs.mqtt.topic_map=[{filter: t, topic: t}]`,
 	}, settings...)...)
 }
 

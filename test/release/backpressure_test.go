@@ -23,7 +23,7 @@ func TestReleasedEdgeWaitsForACoreThatIsShortOfSpace(t *testing.T) {
 		e := newEdge(t, fmt.Sprintf(`
   upstreams:
     core: {kind: rocketmq, namesrv: [%q], timeout: 1m, batch: {messages: 8}, backoff: {min: 50ms, max: 1s}}
-  lanes: [{topics: ["*"], upstream: core}]
+  routes: [{topics: ["*"], upstream: core}]
 `, c.namesrv))
 		e.start(released)
 		bodies := numbered("backlog", 270)

@@ -169,7 +169,7 @@ func TestPostgresTableUpgrade(t *testing.T) {
 func newForwardingEdge(t *testing.T, kind, url string) *edge {
 	return newEdge(t, fmt.Sprintf(`
   upstreams: {hub: {kind: %s, url: %q, timeout: 1m, backoff: {min: 50ms, max: 1s}}}
-  lanes: [{topics: [readings], upstream: hub}]
+  routes: [{topics: [readings], upstream: hub}]
 `, kind, url))
 }
 

@@ -131,7 +131,7 @@ func newDelivery(t *testing.T, kind upstreamKind, released *version) *delivery {
 	hub := kind.start(t, released)
 	return &delivery{kind: kind, hub: hub, edge: newEdge(t, fmt.Sprintf(`
   upstreams: {hub: {%s, timeout: 1m, backoff: {min: 50ms, max: 1s}}}
-  lanes: [{topics: [readings], upstream: hub}]
+  routes: [{topics: [readings], upstream: hub}]
 `, hub.settings))}
 }
 

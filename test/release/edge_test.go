@@ -34,7 +34,7 @@ func testEdgeUpgrade(t *testing.T, released *version, stop func(*harness.Child),
 	e := newEdge(t, fmt.Sprintf(`
   upstreams:
     core: {kind: rocketmq, namesrv: [%q], access_key: %s, secret_key: %s, timeout: 1m, backoff: {min: 50ms, max: 1s}}
-  lanes: [{topics: [readings, orders, zstd, lz4], upstream: core}]
+  routes: [{topics: [readings, orders, zstd, lz4], upstream: core}]
   streams:
     - {name: orders, topics: [orders], poison: block-key}
     - {name: zstd, topics: [zstd], compression: zstd}

@@ -117,7 +117,7 @@ func (c gatewayCore) token(v *version, flags ...string) string {
 // enroll returns an edge that has joined and has not run yet.
 func (c gatewayCore) enroll(v *version, id string) *edge {
 	e := newForwardingEdge(c.t, "rocketmq", "sluice://"+c.link.address)
-	e.editConfig("  lanes:", "  downlinks: {commands: {upstream: hub, from: commands}}\n  lanes:")
+	e.editConfig("  routes:", "  downlinks: {commands: {upstream: hub, from: commands}}\n  routes:")
 	check(c.t, join(c.t, v, c.token(v, "--id", id), e.data))
 	return e
 }

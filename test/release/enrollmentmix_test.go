@@ -16,7 +16,7 @@ func TestTokenKeepsItsRights(t *testing.T) {
 		connect(t, c.broker, admin).createTopics(1, "payroll", "prices")
 		c.awaitRoutes("payroll", "prices")
 		e := newForwardingEdge(t, "rocketmq", "sluice://"+c.link.address)
-		e.editConfig("  lanes: [{topics: [readings]", "  downlinks: {prices: {upstream: hub, from: prices}}\n  lanes: [{topics: [readings, payroll]")
+		e.editConfig("  routes: [{topics: [readings]", "  downlinks: {prices: {upstream: hub, from: prices}}\n  routes: [{topics: [readings, payroll]")
 		check(t, join(t, edgeVersion, c.token(released, "--id", "shop", "--topics", "readings", "--receive", "prices"), e.data))
 		e.start(edgeVersion)
 		connect(t, e.rocketmq, admin).createTopics(1, "prices")

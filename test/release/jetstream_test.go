@@ -33,7 +33,7 @@ func TestJetStreamUpgrade(t *testing.T) {
   upstreams:
     kept: {kind: nats, url: "nats://%s", stream: KEPT, timeout: 1m, max_pending: 4}
     lost: {kind: nats, url: %q, stream: LOST, timeout: 1m}
-  lanes: [{topics: [readings], upstream: kept}, {topics: [alarms], upstream: lost}]
+  routes: [{topics: [readings], upstream: kept}, {topics: [alarms], upstream: lost}]
 `, link.address, hub.URL()))
 		forward := func(bodies []string) {
 			e.post("readings", bodies...)

@@ -44,9 +44,9 @@ func newSidecarPair(t *testing.T, namesrv string) []*member {
 	return newPair(t, "sidecar", func(m *member) string {
 		m.http = harness.FreeAddr(t)
 		return fmt.Sprintf(`
-  doors: {rocketmq: {listen: %q}, http: {listen: %q}}
+  inputs: {rocketmq: {listen: %q}, http: {listen: %q}}
   upstreams: {core: {kind: rocketmq, namesrv: [%q], timeout: 1m, backoff: {min: 50ms, max: 1s}}}
-  lanes: [{topics: ["*"], upstream: core}]`, m.rocketmq, m.http, namesrv)
+  routes: [{topics: ["*"], upstream: core}]`, m.rocketmq, m.http, namesrv)
 	})
 }
 

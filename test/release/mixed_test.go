@@ -43,7 +43,7 @@ func forwardThroughRestart(t *testing.T, edgeVersion *version, c *core, link *pr
 	e := newEdge(t, fmt.Sprintf(`
   upstreams:
     core: {kind: rocketmq, namesrv: [%q], timeout: 1m, batch: {messages: 8}, backoff: {min: 50ms, max: 1s}}
-  lanes: [{topics: ["*"], upstream: core}]
+  routes: [{topics: ["*"], upstream: core}]
   streams: [{name: zstd, topics: [zstd], compression: zstd}]
 `, c.namesrv))
 	e.start(edgeVersion)

@@ -68,7 +68,14 @@ type process struct {
 	*harness.Child // the latest run
 	t              *testing.T
 	data, config   string
+	oldKeys        bool // the file has the key names of the releases before the fifth
 }
+
+// The sidecar's keys that the fifth release has renamed, as the tests' files write them.
+var (
+	toOldKeys     = strings.NewReplacer("\n  inputs:", "\n  doors:", "\n  routes:", "\n  lanes:")
+	toCurrentKeys = strings.NewReplacer("\n  doors:", "\n  inputs:", "\n  lanes:", "\n  routes:")
+)
 
 func newProcess(t *testing.T, format string, args ...any) process {
 	// A short path, because it holds a unix socket.
@@ -80,6 +87,10 @@ func newProcess(t *testing.T, format string, args ...any) process {
 }
 
 func (p *process) spawn(v *version, role string, flags []string) {
+	if oldKeys := !v.includes(fifthRelease); oldKeys != p.oldKeys {
+		p.oldKeys = oldKeys
+		p.writeConfig(p.readConfig())
+	}
 	// harness.Spawn ends the child with the test.
 	cmd := v.command(context.Background(), p.t, append([]string{"run", "-c", p.config}, flags...)...)
 	p.Child = harness.Spawn(p.t, v.name+" "+role, cmd)
@@ -102,11 +113,23 @@ func (p *process) awaitReady(ask func(context.Context) error) {
 // editConfig replaces a text in the configuration file.
 func (p *process) editConfig(from, to string) {
 	p.t.Helper()
-	before, after, found := strings.Cut(readFile(p.t, p.config), from)
+	before, after, found := strings.Cut(p.readConfig(), from)
 	if !found {
 		p.t.Fatalf("the configuration lacks %q", from)
 	}
-	check(p.t, os.WriteFile(p.config, []byte(before+to+after), 0o600))
+	p.writeConfig(before + to + after)
+}
+
+// readConfig returns the configuration file with the current names of its keys.
+func (p *process) readConfig() string { return toCurrentKeys.Replace(readFile(p.t, p.config)) }
+
+// writeConfig replaces the configuration file, and gives its keys the names that the latest run knows.
+func (p *process) writeConfig(text string) {
+	p.t.Helper()
+	if p.oldKeys {
+		text = toOldKeys.Replace(text)
+	}
+	check(p.t, os.WriteFile(p.config, []byte(text), 0o600))
 }
 
 // awaitSavedOffset waits until the released binary has written a group's first offset to a store.
@@ -191,7 +214,7 @@ func (c *core) useNameServer(address string) {
 func (c *core) newDirectEdge() *edge {
 	return newEdge(c.t, fmt.Sprintf(`
   upstreams: {core: {kind: rocketmq, namesrv: [%q], timeout: 1m, backoff: {min: 50ms, max: 1s}}}
-  lanes: [{topics: [readings], upstream: core}]
+  routes: [{topics: [readings], upstream: core}]
 `, c.namesrv))
 }
 
@@ -225,7 +248,7 @@ sidecar:
   store: {segment: 256KiB}
   max_message: 64KiB
   default_queues: 1
-  doors: {rocketmq: {listen: %q}, http: {listen: %q}, mqtt: {listen: %q}}
+  inputs: {rocketmq: {listen: %q}, http: {listen: %q}, mqtt: {listen: %q}}
 %s`, e.rocketmq, e.http.address, e.mqtt, moreConfig)
 	e.control = endpoint{t, "control", "unix", filepath.Join(e.data, "control.sock")}
 	return e

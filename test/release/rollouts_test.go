@@ -106,7 +106,7 @@ func (e *edge) awaitBudget(budget int) {
 // enrollManaged returns an edge that has joined, and lets the core configure it.
 func (c gatewayCore) enrollManaged(v *version, id string) *edge {
 	e := c.enroll(v, id)
-	e.editConfig("  lanes:", "  remote: manage\n  lanes:")
+	e.editConfig("  routes:", "  remote: manage\n  routes:")
 	e.editConfig("watch: false", "watch: false, window: 1s")
 	return e
 }

@@ -94,7 +94,7 @@ func (s *scenario) commandEdge() {
 	c.startWithTopics(s.version)
 	defer c.Stop()
 	e := c.enrollCommanded(s.version, "shop-1")
-	e.editConfig("  lanes:", "  remote: read\n  lanes:")
+	e.editConfig("  routes:", "  remote: read\n  routes:")
 	e.start(s.version)
 	defer e.Stop()
 	e.awaitDownlink()

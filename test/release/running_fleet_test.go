@@ -36,7 +36,7 @@ func (s *scenario) fillEdge() {
 	connect(s.t, c.broker, admin).createTopics(1, "readings", "prices-north")
 	c.awaitRoutes("readings", "prices-north")
 	e := c.newDirectEdge()
-	e.editConfig("  lanes:", "  downlinks: {prices: {upstream: core, from: \"prices-*\"}}\n  lanes:")
+	e.editConfig("  routes:", "  downlinks: {prices: {upstream: core, from: \"prices-*\"}}\n  routes:")
 	e.control.name = "full edge"
 	e.start(s.version, slices.Concat(smallStore, fewDeadLetters)...)
 	defer e.Stop()

@@ -92,7 +92,7 @@ func startScenario(t *testing.T, v *version) *scenario {
   upstreams:
     core: {kind: rocketmq, namesrv: [%q], timeout: 1m, profiles: [{name: lte, rate: 10MiB}]}
     down: {kind: rocketmq, namesrv: [%q], stall_after: 1h}
-  lanes:
+  routes:
     - {topics: [readings, orders], upstream: core}
     - {topics: [waiting, orphaned], upstream: down}
   streams: [{name: orders, topics: [orders], max_messages: 100, poison: block-key}]

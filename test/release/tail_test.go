@@ -78,7 +78,7 @@ func TestTailHistoryUpgrade(t *testing.T) {
 
 func newTailingEdge(t *testing.T, log string) *edge {
 	e := newOfflineEdge(t)
-	e.editConfig("doors: {", fmt.Sprintf("doors: {tail: {files: [{paths: [%q], topic: logs}]}, ", log))
+	e.editConfig("inputs: {", fmt.Sprintf("inputs: {tail: {files: [{paths: [%q], topic: logs}]}, ", log))
 	return e
 }
 

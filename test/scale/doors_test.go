@@ -82,8 +82,8 @@ func openDoor(t *testing.T, way, settings string) (address string, pid int) {
 		return s.Broker, s.Child.PID()
 	}
 	dir := socketstest.Dir(t)
-	t.Setenv("SLUICE_SIDECAR_DOORS_ROCKETMQ_UNIX_PATH", dir+"/r")
-	t.Setenv("SLUICE_SIDECAR_DOORS_HTTP_UNIX_PATH", dir+"/h")
+	t.Setenv("SLUICE_SIDECAR_INPUTS_ROCKETMQ_UNIX_PATH", dir+"/r")
+	t.Setenv("SLUICE_SIDECAR_INPUTS_HTTP_UNIX_PATH", dir+"/h")
 	e := harness.NewEdge(t, t.TempDir(), harness.FreeAddr(t), settings, "")
 	e.Start()
 	return map[string]string{

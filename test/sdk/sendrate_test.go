@@ -47,7 +47,7 @@ func compareProducers(b *testing.B, calls, perCall int, send func(*client.Produc
 		}
 	}
 	addr := harness.FreeAddrTB(b)
-	nodetest.Start(b, nil, b.TempDir(), "roles=[sidecar]", "sidecar.doors.rocketmq.listen="+addr, "sidecar.store.segment=64MiB", "sidecar.max_message=4MiB")
+	nodetest.Start(b, nil, b.TempDir(), "roles=[sidecar]", "sidecar.inputs.rocketmq.listen="+addr, "sidecar.store.segment=64MiB", "sidecar.max_message=4MiB")
 	c, err := client.Connect(b.Context(), client.Options{NameServers: []string{addr}})
 	check(err)
 	defer func() { _ = c.Close() }()

@@ -57,9 +57,9 @@ func startSidecar(t *testing.T, network *memnet.Network) Target {
 	t.Helper()
 	cert, key := fixture.Certificate(t)
 	startNode(t, network, "roles=[sidecar]", "sidecar.delay_levels="+DelayLevels,
-		"sidecar.doors.rocketmq.listen="+sidecarAddr, "sidecar.doors.rocketmq.tls.cert="+cert, "sidecar.doors.rocketmq.tls.key="+key,
+		"sidecar.inputs.rocketmq.listen="+sidecarAddr, "sidecar.inputs.rocketmq.tls.cert="+cert, "sidecar.inputs.rocketmq.tls.key="+key,
 		"sidecar.upstreams.core={kind: rocketmq, namesrv: ["+nameServerAddr+"], access_key: "+User+", secret_key: "+Password+"}",
-		"sidecar.lanes=[{topics: ['*'], upstream: core}]")
+		"sidecar.routes=[{topics: ['*'], upstream: core}]")
 	return Target{Options: client.Options{NameServers: []string{sidecarAddr}, Network: network}, Certificate: cert, Sidecar: true}
 }
 

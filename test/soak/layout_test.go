@@ -54,7 +54,7 @@ sidecar:
   max_message: 16KiB
   default_queues: 2
   store: {segment: 128KiB, max_bytes: 2MiB}
-  doors: {rocketmq: {listen: "{ip}:9800", anonymous: true}, http: {listen: "{ip}:9801", anonymous: true}}
+  inputs: {rocketmq: {listen: "{ip}:9800", anonymous: true}, http: {listen: "{ip}:9801", anonymous: true}}
   streams: [{name: probes, topics: [probes, bulk], ttl: 6h}, {name: default, retain_for: [` + consumerGroup + `]}]
   upstreams: {core: {kind: rocketmq, token: "${file:{token}}", timeout: {reloaded}}}
   downlinks: {commands: {upstream: core, from: commands, tags: "all || {site}"}}

@@ -65,7 +65,7 @@ func TestChangesAreProtected(t *testing.T) {
 func TestThePasswordListOfTheHTTPInputApplies(t *testing.T) {
 	fixture.Slow(t)
 	t.Parallel()
-	first := start(t, "roles=sidecar", "sidecar.doors.http.users=[{user: pump, password: pump-secret}]")
+	first := start(t, "roles=sidecar", "sidecar.inputs.http.users=[{user: pump, password: pump-secret}]")
 	for _, v := range []visitor{first, first.at(node.Admin)} {
 		v.expect(api+"sidecar/topics", "", http.StatusUnauthorized)
 		v.as("pump", "wrong").expect(api+"sidecar/topics", "", http.StatusUnauthorized)
@@ -146,7 +146,7 @@ func TestStatusWithholdsVariablesAndServersWords(t *testing.T) {
 	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {
 		network := memnet.New()
-		o := nodetest.Options(network, t.TempDir(), "admin.listen=0.0.0.0:9880", "sidecar.doors.http.listen=0.0.0.0:9801",
+		o := nodetest.Options(network, t.TempDir(), "admin.listen=0.0.0.0:9880", "sidecar.inputs.http.listen=0.0.0.0:9801",
 			"access={authentication: true, authorization: true, admin: {user: root, password: root-secret}}",
 			"sidecar.upstreams={web: {kind: http, url: 'http://${HUB}/v1/topics/t/unknown'}}", "sidecar.routes=[{topics: [t], upstream: web}]")
 		o.Loader.Environ = []string{"HUB=127.0.0.1:9801"}

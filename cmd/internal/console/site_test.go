@@ -34,7 +34,7 @@ type visitor struct {
 // start runs all roles, with the console on wildcard addresses, and returns a visitor of the sidecar's port from loopback.
 func start(t *testing.T, settings ...string) visitor {
 	network := memnet.New()
-	n := nodetest.Start(t, network, t.TempDir(), append([]string{"admin.listen=0.0.0.0:9880", "sidecar.doors.http.listen=0.0.0.0:9801"}, settings...)...)
+	n := nodetest.Start(t, network, t.TempDir(), append([]string{"admin.listen=0.0.0.0:9880", "sidecar.inputs.http.listen=0.0.0.0:9801"}, settings...)...)
 	return visitor{t: t, network: network, node: n, listener: node.SidecarHTTP, source: "127.0.0.1", host: "localhost"}
 }
 

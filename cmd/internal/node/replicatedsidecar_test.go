@@ -273,7 +273,7 @@ func TestReloadEndsWhileSavesWaitForASlave(t *testing.T) {
 	m.await(replica.Suspended)
 
 	const upstream = "{kind: rocketmq, namesrv: ['" + namesrvAddr + "']}"
-	const lanes = "lanes: [{topics: ['*'], upstream: core}, {topics: [%s], upstream: copy, rename: renamed}], " +
+	const lanes = "routes: [{topics: ['*'], upstream: core}, {topics: [%s], upstream: copy, rename: renamed}], " +
 		"upstreams: {core: " + upstream + ", copy: " + upstream + "},"
 	m.more = fmt.Sprintf(lanes, "demo")
 	eventually(t, m.reload) // a suspended master rejects a reload whose check is slow
@@ -299,7 +299,7 @@ func TestPromotedSidecarHasTheReloadedConfiguration(t *testing.T) {
 	network := memnet.New()
 	nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
 	p := newPair(t, network, "sidecar").start()
-	p.slave.more = "lanes: [{topics: ['*'], upstream: core, rename: renamed}],"
+	p.slave.more = "routes: [{topics: ['*'], upstream: core, rename: renamed}],"
 	must(t, p.slave.reload())
 	p.switchRoles(handOver)
 	p.master.post("demo", "1")

@@ -15,7 +15,7 @@ func TestSenderOutlastsOnlyANewSecretInItsFile(t *testing.T) {
 	load := func(keys, text string) *configs.Config {
 		fixture.WriteFile(t, secret, text)
 		fixture.WriteFile(t, file, fmt.Sprintf(
-			`{roles: [sidecar], sidecar: {upstreams: {up: {kind: kafka, url: "tls://127.0.0.1:1", %s}}, lanes: [{topics: ["*"], upstream: up}]}}`, keys))
+			`{roles: [sidecar], sidecar: {upstreams: {up: {kind: kafka, url: "tls://127.0.0.1:1", %s}}, routes: [{topics: ["*"], upstream: up}]}}`, keys))
 		loader := configs.Loader{File: file}
 		c, err := loader.Load()
 		fixture.Must(t, err)

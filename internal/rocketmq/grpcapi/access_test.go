@@ -77,7 +77,7 @@ func TestUsersOfTheSidecarsInputApply(t *testing.T) {
 		c.SignIn("meter", "secret")
 		c.send(grpctest.NewMessage("t", "body"))
 		c.expect(grpctest.NewReceive("t", "g"), "body")
-	}, "roles=sidecar", "sidecar.doors.rocketmq.users=[{user: meter, password: secret}]")
+	}, "roles=sidecar", "sidecar.inputs.rocketmq.users=[{user: meter, password: secret}]")
 }
 
 func TestEveryBrokerSeesTheClientsAddress(t *testing.T) {

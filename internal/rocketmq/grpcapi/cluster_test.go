@@ -119,5 +119,5 @@ func TestSidecarsRateLimitApplies(t *testing.T) {
 		expectStatus(t, c.Send(grpctest.NewMessage("t", "2")).Status, rmqv2.Code_TOO_MANY_REQUESTS, "rate limit")
 		time.Sleep(time.Second)
 		c.send(grpctest.NewMessage("t", "3"))
-	}, "roles=sidecar", "sidecar.doors.rocketmq.limits.messages=1")
+	}, "roles=sidecar", "sidecar.inputs.rocketmq.limits.messages=1")
 }

@@ -60,7 +60,7 @@ func (c securedCore) troubledEdge(t *testing.T, id string, mode fleet.Mode) edge
 	must(t, err)
 	dir := t.TempDir()
 	options := nodetest.Options(nil, dir, "roles=sidecar", "reload={watch: false, window: 1s}", "sidecar.remote="+string(mode),
-		"sidecar.doors.rocketmq.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0", "sidecar.downlinks.commands={upstream: core, from: commands}",
+		"sidecar.inputs.rocketmq.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0", "sidecar.downlinks.commands={upstream: core, from: commands}",
 		"sidecar.upstreams.core.token="+token.Text(), "sidecar.upstreams.core.backoff={min: 50ms, max: 200ms}")
 	nodetest.StartWith(t, options).Stop()
 	offsets := filepath.Join(dir, "sidecar", "config", "consumerOffset.json")

@@ -56,7 +56,7 @@ func edgeOptions(t *testing.T, upstream *core, settings ...string) nodetest.Proc
 	t.Helper()
 	return nodetest.Options(nil, t.TempDir(), append([]string{
 		"roles=sidecar", "sidecar.edge_id=shop-7", "reload.watch=false", "sidecar.store.index=true", "sidecar.store.segment=64MiB",
-		"sidecar.doors.rocketmq.listen=127.0.0.1:0", "sidecar.doors.http.listen=127.0.0.1:0",
+		"sidecar.inputs.rocketmq.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0",
 		"sidecar.upstreams.core.kind=rocketmq", "sidecar.upstreams.core.namesrv=" + upstream.namesrv,
 		"sidecar.upstreams.core.backoff={min: 50ms, max: 200ms}",
 	}, settings...)...)

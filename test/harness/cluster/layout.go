@@ -71,8 +71,8 @@ func StartEdge(t testing.TB, network *netns.Network, nameServers []string, o Opt
 		g.NameServers = append(g.NameServers, n.RocketMQ)
 	}
 	g.start(o, func(n *Node) string {
-		return fmt.Sprintf(`sidecar: {doors: {rocketmq: {listen: %q, anonymous: true}, http: {listen: %q, anonymous: true}},
-  upstreams: {core: {kind: rocketmq, namesrv: %s, %s}}, lanes: [%s],
+		return fmt.Sprintf(`sidecar: {inputs: {rocketmq: {listen: %q, anonymous: true}, http: {listen: %q, anonymous: true}},
+  upstreams: {core: {kind: rocketmq, namesrv: %s, %s}}, routes: [%s],
   %s}`, n.RocketMQ, n.HTTP, list(nameServers), o.Upstream, cmp.Or(o.Lanes, `{topics: ["*"], upstream: core}`), g.replicaSettings(n, o))
 	})
 	return g

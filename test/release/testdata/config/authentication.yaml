@@ -6,11 +6,11 @@ access:
   admin: {user: admin, password_file: admin.key}
   inner: {user: inner, password_file: inner.key}
 sidecar:
-  doors:
+  inputs:
     rocketmq: {users: [{user: d}]}
     http: {users: [{user: e}]}
     mqtt: {listen: "127.0.0.1:1883", users: [{user: f}]}
-  lanes: [{topics: [orders], upstream: by_file}]
+  routes: [{topics: [orders], upstream: by_file}]
   upstreams:
     core: {kind: rocketmq, namesrv: ["127.0.0.1:9876"], access_key: edge, secret_key_file: edge.key}
     by_file: {kind: nats, url: "nats://127.0.0.1:4222", stream: A, credentials: edge.creds}

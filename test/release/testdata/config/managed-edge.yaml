@@ -10,6 +10,6 @@ sidecar:
       profiles: [{name: lte, linger: 5s}, {name: wifi}]
     lake: {kind: kafka, url: "kafka://127.0.0.1:7060", transactions: false, sasl: oauthbearer, token: secret, client_id: shop}
     hook: {kind: http, url: "http://127.0.0.1:7061/events", format: raw}
-  lanes: [{topics: ["*"], upstream: core}]
+  routes: [{topics: ["*"], upstream: core}]
   downlinks:
     prices: {upstream: core, from: "prices-*", tags: "all || {edge}", group: "prices-{edge}"}

@@ -59,7 +59,7 @@ sidecar:
     index: false
   max_message: 1MiB
   default_queues: 2
-  doors:
+  inputs:
     rocketmq:
       listen: 127.0.0.1:7010
       advertise: 127.0.0.1:7011
@@ -77,7 +77,7 @@ sidecar:
     mqtt:
       listen: 127.0.0.1:7013
       tls: {cert: mqtt.crt, key: mqtt.key}
-      routes: [{filter: plant/+/alarm, topic: alarms}]
+      topic_map: [{filter: plant/+/alarm, topic: alarms}]
       feeds: [{topic: commands, publish: plant/commands}]
       max_packet: 512KiB
       max_connections: 50
@@ -159,7 +159,7 @@ sidecar:
       content_encoding: true
       user: edge
       password: secret
-  lanes:
+  routes:
     - topics: ["*"]
       upstream: core
       failover: [jet]

@@ -4,7 +4,7 @@ broker:
   store: {topic_max_age: [{topics: [a], max_age: 1m}]}
 sidecar:
   store: {topic_max_age: [{topics: [b], max_age: 2m}]}
-  doors:
+  inputs:
     rocketmq: {users: [{user: a, password: secret}]}
     http: {users: [{user: b, password: secret}]}
     mqtt: {listen: "127.0.0.1:1883", feeds: [{topic: a, publish: b}], users: [{user: c, password: secret}]}
@@ -12,7 +12,7 @@ sidecar:
   upstreams:
     core: {kind: rocketmq, namesrv: ["127.0.0.1:9876"], profiles: [{name: wifi}]}
     jet: {kind: nats, url: "nats://127.0.0.1:4222", stream: EDGE}
-  lanes: [{topics: ["*"], upstream: core}]
+  routes: [{topics: ["*"], upstream: core}]
   streams: [{name: orders, topics: [orders]}]
   downlinks:
     commands: {upstream: core, from: commands}

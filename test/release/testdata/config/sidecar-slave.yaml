@@ -11,7 +11,7 @@ sidecar:
     master: 127.0.0.1:7032
     ack: async
     max_lag: 6s
-  doors:
+  inputs:
     rocketmq: {vip_channel: false}
     http: {allowed_hosts: [shop.example]}
     tail:
@@ -21,4 +21,4 @@ sidecar:
   upstreams:
     jet: {kind: nats, url: "nats://127.0.0.1:4222", stream: A, order_mode: strict, domain: hub, inbox_prefix: _EDGE, tls_first: true}
     fast: {kind: nats, url: "nats://127.0.0.1:4222", stream: B, order_mode: pipelined}
-  lanes: [{topics: ["*"], upstream: jet}]
+  routes: [{topics: ["*"], upstream: jet}]

@@ -1,7 +1,7 @@
 # A sidecar with TLS at its inputs, and with Kafka, MQTT and HTTP upstreams.
 sidecar:
   deduplicate: true
-  doors:
+  inputs:
     rocketmq: {tls: {cert: rocketmq.crt, key: rocketmq.key, required: true, client_ca: rocketmq-ca.crt}}
     http: {tls: {cert: http.crt, key: http.key, required: true, client_ca: http-ca.crt}}
     mqtt: {listen: "127.0.0.1:7050", tls: {cert: mqtt.crt, key: mqtt.key, required: true, client_ca: mqtt-ca.crt}}
@@ -19,4 +19,4 @@ sidecar:
       content_encoding: true
       headers: [{name: X-Site, value: north}, {name: X-Line, value: two}]
     plainhook: {kind: http, url: "http://127.0.0.1:7057/events"}
-  lanes: [{topics: ["*"], upstream: core}]
+  routes: [{topics: ["*"], upstream: core}]
