@@ -37,7 +37,7 @@ func (c *prefetchedChunks) add(chunk int64, now time.Duration) {
 // CachedFrom returns the offset from which Prefetch is not needed.
 func (r *Reader) CachedFrom() int64 { return r.log.End() - cachedBytes }
 
-// Prefetch reads the range [from, to) of one segment from the disk with a system call. A goroutine
+// Prefetch reads the range [from, to) of one segment from the disk without a page fault. A goroutine
 // that page-faults instead keeps its processor while it waits, and a few of those stop all producers.
 func (r *Reader) Prefetch(from, to int64) {
 	seg := r.log.segments.Find(from)
@@ -48,7 +48,7 @@ func (r *Reader) Prefetch(from, to int64) {
 	if dense {
 		from, to = from-from%chunkBytes, to+chunkBytes-1-(to-1)%chunkBytes
 	}
-	from, to = max(from, seg.Base()), min(to, seg.Base()+seg.Bytes())
+	from, to = max(from, seg.Base()), min(to, seg.Base()+seg.Bytes(), r.log.End())
 	for from < to && r.prefetched.has(from/chunkBytes, now) {
 		from += chunkBytes - from%chunkBytes
 	}
