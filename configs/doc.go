@@ -52,7 +52,7 @@
 //   - Address: `127.0.0.1:9876`, `"[::1]:9876"`. `:9876` is rejected; write `0.0.0.0:9876` for every interface.
 //   - Path: may begin with `~`, `~user` or `${user.home}`. A relative one starts at the working directory.
 //
-// Configuration, secret and certificate files may be UTF-8 or UTF-16, with or without a byte order mark, and with any
+// Configuration, secret and certificate files may be UTF-8, or UTF-16 with a byte order mark, and may have any
 // line endings. A secret key of random bytes is read unchanged.
 //
 // # YAML

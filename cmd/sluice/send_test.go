@@ -82,7 +82,7 @@ func TestLinesOfStdin(t *testing.T) {
 			t.Errorf("%s: %q, %v", encoding, got, err)
 		}
 	}
-	if got, err := allLines("\xff\xfea\x00\n\x00b\x00c"); !errors.Is(err, errBadUTF16) || !slices.Equal(got, []string{"a"}) {
+	if got, err := allLines("\xff\xfea\x00\n\x00b\x00c"); err != nil || !slices.Equal(got, []string{"a", "b\ufffd"}) {
 		t.Errorf("truncated UTF-16: %q, %v", got, err)
 	}
 	if got, err := allLines("\xe9\x00\n"); err != nil || !slices.Equal(got, []string{"\xe9\x00"}) {

@@ -4,8 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/sluicemq/sluice/internal/text/charset"
 )
 
 // An encoding is the character encoding of a file.
@@ -17,8 +18,9 @@ const (
 	utf16BE encoding = "utf-16be"
 )
 
-// detectEncoding returns the encoding of a file that begins with data. Without a byte order mark the
-// file keeps the encoding of its predecessor, unless its lines clearly are or are not UTF-16.
+// detectEncoding returns the encoding of a file that begins with data. Without a byte order mark the file keeps
+// the encoding of its predecessor, because a writer does not repeat its mark after a truncation. A line without
+// a zero byte shows that another writer has taken over.
 func detectEncoding(data []byte, predecessor encoding) encoding {
 	for _, e := range []encoding{plain, utf16LE, utf16BE} {
 		if bytes.HasPrefix(data, e.byteOrderMark()) {
@@ -28,23 +30,7 @@ func detectEncoding(data []byte, predecessor encoding) encoding {
 	if bytes.IndexByte(data, '\n') >= 0 && bytes.IndexByte(data, 0) < 0 && utf8.Valid(data) {
 		return plain
 	}
-	for _, e := range []encoding{utf16LE, utf16BE} {
-		if predecessor == plain && e.mostlyASCII(data) {
-			return e
-		}
-	}
 	return predecessor
-}
-
-// mostlyASCII reports whether at least three code units of data, and two thirds of all, are ASCII text.
-func (e encoding) mostlyASCII(data []byte) bool {
-	ascii := 0
-	for i := 0; i+1 < len(data); i += 2 {
-		if u := e.unit(data[i:]); ' ' <= u && u <= '~' || u == '\t' || u == '\r' || u == '\n' {
-			ascii++
-		}
-	}
-	return ascii >= 3 && 3*ascii >= 2*(len(data)/2)
 }
 
 var utf8Mark, utf16LEMark, utf16BEMark = []byte{0xEF, 0xBB, 0xBF}, []byte{0xFF, 0xFE}, []byte{0xFE, 0xFF}
@@ -148,17 +134,9 @@ func (e encoding) characterStart(text []byte, i int) int {
 
 // appendUTF8 converts UTF-16. An unpaired surrogate or a single last byte becomes U+FFFD.
 func (e encoding) appendUTF8(dst, text []byte) []byte {
-	for ; len(text) >= 2; text = text[2:] {
-		r := e.unit(text)
-		if utf16.IsSurrogate(r) && len(text) >= 4 {
-			if pair := utf16.DecodeRune(r, e.unit(text[2:])); pair != utf8.RuneError {
-				r, text = pair, text[2:]
-			}
-		}
-		dst = utf8.AppendRune(dst, r)
+	decoder, _ := charset.NewDecoder(string(e), nil)
+	if decoder == nil { // the saved state names no encoding that is known
+		return append(dst, text...)
 	}
-	if len(text) > 0 {
-		dst = utf8.AppendRune(dst, utf8.RuneError)
-	}
-	return dst
+	return decoder.Append(dst, text)
 }

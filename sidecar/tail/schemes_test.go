@@ -89,14 +89,10 @@ func encodeASCII(e encoding, text string) string {
 	return string(b)
 }
 
-func TestUTF16WithoutAMarkIsConverted(t *testing.T) {
-	for _, e := range []encoding{utf16LE, utf16BE} {
-		h := newHost(t, "*.log")
-		h.write("app.log", encodeASCII(e, "ok\r\n"))
-		h.read()
-		h.write("app.log", encodeASCII(e, "next\r\n"))
-		h.expect("ok", "next")
-	}
+func TestUTF16WithoutAMarkIsNotGuessed(t *testing.T) {
+	h := newHost(t, "*.log")
+	h.write("app.log", encodeASCII(utf16LE, "okay\n"))
+	h.expect(encodeASCII(utf16LE, "okay"))
 	for _, text := range []string{"a\x00b\n", "key\x00value\x00x\x00y\n", "a\x00\x00\x00b\x00\x00\x00c\x00\x00\x00\n", "\x01\x00\x02\x00\x03\x00\x04\x00\n"} {
 		if e := detectEncoding([]byte(text), plain); e != plain {
 			t.Errorf("%q is detected as %s", text, e)

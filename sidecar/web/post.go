@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
+	"github.com/sluicemq/sluice/internal/text/charset"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/upstream/http/httpforward"
@@ -172,11 +173,14 @@ func (p *submission) receiveText() ([]byte, error) {
 	if name := sniffCompression(b.text); name != "" {
 		return nil, unsupported(fmt.Sprintf("the body is %s data instead of text; compress it once, and send Content-Encoding: %[1]s", name))
 	}
-	c, err := charsetConverter(p.format.charset, b.text)
-	if c != nil {
-		err = b.convert(p.r.Context(), c, limit)
+	decoder, err := charset.NewDecoder(p.format.charset, b.text)
+	if err != nil {
+		return nil, unsupported("cannot read the body: " + err.Error())
 	}
-	return bytes.TrimPrefix(b.text, []byte(byteOrderMark)), err
+	if decoder != nil {
+		err = b.convert(p.r.Context(), textDecoder{decoder}, limit)
+	}
+	return bytes.TrimPrefix(b.text, []byte(charset.Mark)), err
 }
 
 // receive reads a body of up to limit bytes, and decompresses it to at most decodedLimit bytes.

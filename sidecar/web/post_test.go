@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/text/charset"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -107,10 +107,12 @@ func TestBodiesAreDecodedAndSplit(t *testing.T) {
 
 		"jsonl":             {sample{"", `Content-Type: Application/JSONL; charset="UTF-8"`, twoLines}, two},
 		"jsonlines":         {sample{"", "Content-Type: application/x-jsonlines;charset", twoLines}, two},
-		"BOM and CRLF":      {sample{"", asBatch, byteOrderMark + strings.ReplaceAll(twoLines, "\n", "\r\n")}, two},
-		"single keeps BOM":  {sample{"", "Content-Type: text/plain; charset=koi8-r", byteOrderMark + "a\r\n"}, []string{byteOrderMark + "a\r\n"}},
+		"BOM and CRLF":      {sample{"", asBatch, charset.Mark + strings.ReplaceAll(twoLines, "\n", "\r\n")}, two},
+		"single keeps BOM":  {sample{"", "Content-Type: text/plain; charset=koi8-r", charset.Mark + "a\r\n"}, []string{charset.Mark + "a\r\n"}},
 		"Latin-1":           {sample{"split=lines", "Content-Type: text/plain; charset=ISO-8859-1", "\xe9 \x80\x9f"}, []string{"é €Ÿ"}},
-		"mislabelled UTF-8": {sample{"", "Content-Type: application/jsonl; charset=ISO-8859-1", twoLines}, two},
+		"mark over charset": {sample{"", "Content-Type: application/jsonl; charset=ISO-8859-1", charset.Mark + twoLines}, two},
+		"growing text":      {sample{"split=lines", "Content-Type: text/plain; charset=cp1252", "\x80\x80\x80"}, []string{"€€€"}},
+		"half of UTF-16":    {sample{"split=lines", "", "\xff\xfea\x00b"}, []string{"a\ufffd"}},
 		"UTF-16 by BOM":     {sample{"split=lines", asGzip, gzipped("\xff\xfea\x00\r\x00\n\x00\x3d\xd8\x00\xde")}, []string{"a", "😀"}},
 		"UTF-16 by charset": {sample{"split=lines", "Content-Type: text/plain; charset=utf-16be", "\x00a\x00\n\x00\xe9"}, two},
 
@@ -155,8 +157,8 @@ func TestBadRequestsStoreNothingAndNameTheCause(t *testing.T) {
 		"zstd bomb of text": {sample{"split=lines", asZstd, zstdStream(phrases)}, 413, "limit of 1048576"},
 		"zstd size of 4GiB": {sample{"", asZstd, zstdHugeSize}, 413, "limit"},
 		"undeclared gzip":   {sample{"split=lines", "", text}, 415, "Content-Encoding: gzip"},
-		"unknown charset":   {sample{"split=lines", "Content-Type: text/plain; charset=koi8-r", "\xc1"}, 415, "koi8-r"},
-		"half of UTF-16":    {sample{"split=lines", "", "\xff\xfea\x00b"}, 400, "byte 4"},
+		"unknown charset":   {sample{"split=lines", "Content-Type: text/plain; charset=ebcdic", "\xc1"}, 415, "ebcdic"},
+		"UTF-32":            {sample{"split=lines", "", "\xff\xfe\x00\x00a\x00\x00\x00"}, 415, "UTF-32"},
 		"MessagePack":       {sample{"split=json", "Content-Type: application/msgpack", "\x90"}, 415, "format json"},
 		"form upload":       {sample{"split=lines", "Content-Type: multipart/form-data; boundary=b", "--b\r\n\r\na\r\n--b--"}, 415, "--data-binary"},
 		"unknown split":     {sample{"split=csv", "", "x"}, 400, "want lines or json"},
@@ -296,7 +298,15 @@ func FuzzConverters(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, src []byte) {
-		for _, c := range []converter{gzipDecoder{}, zstdDecoder{}, utf16Decoder(binary.LittleEndian), runeDecoder(decodeWindows1252)} {
+		converters := []converter{gzipDecoder{}, zstdDecoder{}}
+		for _, name := range []string{"utf-16le", "windows-1252"} {
+			decoder, err := charset.NewDecoder(name, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			converters = append(converters, textDecoder{decoder})
+		}
+		for _, c := range converters {
 			spare, _ := c.overhead(0)
 			buffer := func(size int) []byte { return make([]byte, size, size+spare) }
 			ample := buffer(4096)

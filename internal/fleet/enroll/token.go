@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/text/textfile"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -106,12 +105,8 @@ func checkTopics(topics []string) error {
 // notOfTokens matches what terminals, editors and mail put around a token and into it.
 var notOfTokens = regexp.MustCompile(`[^\w.-]+`)
 
-// tokenCharacters returns the characters of a text that can be part of a token.
+// tokenCharacters returns the characters of a text that can be part of a token. That also drops the mark and the NULs of UTF-16.
 func tokenCharacters(text string) string {
-	// A shell removes the NULs from UTF-16, but leaves its byte order mark.
-	if decoded, err := textfile.Decode([]byte(text)); err == nil && strings.Contains(text, "\x00") {
-		text = string(decoded)
-	}
 	return notOfTokens.ReplaceAllString(text, "")
 }
 

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sluicemq/sluice/internal/text/charset"
 )
 
 func TestDecode(t *testing.T) {
@@ -18,14 +20,12 @@ func TestDecode(t *testing.T) {
 		"caf\xe9":                          "caf\xe9",
 		"\xff\xfea\x00\r\x00\n\x00":        "a\n",
 		"\xfe\xff\x00\xe9\xd8\x3d\xde\x00": "é\U0001F600",
-		"a\x00b\x00":                       "ab",
-		"\x00a\x00b":                       "ab",
 	} {
 		if got, err := Decode([]byte(input)); err != nil || string(got) != want {
 			t.Errorf("Decode(%q) = %q, %v; want %q", input, got, err, want)
 		}
 	}
-	for _, input := range []string{"\xff\xfea", "\xff\xfe\x3d\xd8", "\xff\xfe\x3d\xd8a\x00", "\xff\xfe\x00\x00a\x00\x00\x00", "a=1\nb\x00=\x00"} {
+	for _, input := range []string{"\xff\xfea", "\xff\xfe\x3d\xd8", "\xff\xfe\x3d\xd8a\x00", "\xff\xfe\x00\x00a\x00\x00\x00", "a=1\nb\x00=\x00", "a\x00b\x00", "\x00a\x00b"} {
 		if got, err := Decode([]byte(input)); err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
 			t.Errorf("Decode(%q) = %q, %v; want an error with the fix", input, got, err)
 		}
@@ -56,7 +56,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte("\ufeffa\r\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		text, err := Decode(data)
-		if err == nil && (bytes.ContainsAny(text, "\r\x00") || bytes.HasPrefix(text, []byte(byteOrderMark))) {
+		if err == nil && (bytes.ContainsAny(text, "\r\x00") || bytes.HasPrefix(text, []byte(charset.Mark))) {
 			t.Errorf("Decode(%q) = %q", data, text)
 		}
 	})
