@@ -2,11 +2,11 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"io"
-	"reflect"
-	"strings"
 	"sync/atomic"
 	"text/tabwriter"
 	"unicode/utf8"
@@ -78,24 +78,18 @@ func acceptJSONFlag(cmd *cobra.Command) {
 
 // printJSON writes v as indented JSON. Nil slices and maps appear as [] and {}.
 func printJSON(w io.Writer, v any) error {
-	return encodeJSON(w, v, func(e *json.Encoder) {
-		e.SetIndent("", "  ")
-		e.SetEscapeHTML(false)
-	})
+	return encodeJSON(w, v, jsontext.WithIndent("  "), jsontext.EscapeForHTML(false))
 }
 
 // printJSONLine is like printJSON, but writes a single line.
-func printJSONLine(w io.Writer, v any) error { return encodeJSON(w, v, func(*json.Encoder) {}) }
+func printJSONLine(w io.Writer, v any) error { return encodeJSON(w, v) }
 
-func encodeJSON(w io.Writer, v any, configure func(*json.Encoder)) error {
-	var text bytes.Buffer
-	e := json.NewEncoder(&text)
-	configure(e)
-	fillEmpty(reflect.ValueOf(&v))
-	if err := e.Encode(v); err != nil {
+func encodeJSON(w io.Writer, v any, layout ...json.Options) error {
+	text, err := json.Marshal(v, jsonv1.DefaultOptionsV1(), json.FormatNilSliceAsNull(false), json.FormatNilMapAsNull(false), json.JoinOptions(layout...))
+	if err != nil {
 		return err
 	}
-	_, err := w.Write(escapeJSONControls(text.Bytes()))
+	_, err = w.Write(append(escapeJSONControls(text), '\n'))
 	return err
 }
 
@@ -113,45 +107,6 @@ func escapeJSONControls(text []byte) []byte {
 		out = fmt.Appendf(append(out, text[:i]...), `\u%04x`, r)
 		text = text[i+size:]
 	}
-}
-
-// fillEmpty replaces the nil slices and maps that v refers to with empty ones, which do not encode as null.
-func fillEmpty(v reflect.Value) {
-	switch kind := v.Kind(); {
-	case kind == reflect.Pointer:
-		fillEmpty(v.Elem())
-	case kind == reflect.Struct:
-		for i := range v.NumField() {
-			field := v.Type().Field(i)
-			omitted := strings.Contains(field.Tag.Get("json"), ",omit") && v.Field(i).IsZero()
-			if !omitted && (field.IsExported() || field.Anonymous) {
-				fillEmpty(v.Field(i))
-			}
-		}
-	case !v.CanSet():
-	case kind == reflect.Interface && !v.IsNil():
-		v.Set(filledCopy(v.Elem()))
-	case kind == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8:
-		if v.IsNil() {
-			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
-		}
-		for i := range v.Len() {
-			fillEmpty(v.Index(i))
-		}
-	case kind == reflect.Map:
-		filled := reflect.MakeMapWithSize(v.Type(), v.Len())
-		for key, value := range v.Seq2() {
-			filled.SetMapIndex(key, filledCopy(value))
-		}
-		v.Set(filled)
-	}
-}
-
-func filledCopy(v reflect.Value) reflect.Value {
-	c := reflect.New(v.Type()).Elem()
-	c.Set(v)
-	fillEmpty(c)
-	return c
 }
 
 // printOutcome writes the result of a command: v with --json, and otherwise one formatted line.

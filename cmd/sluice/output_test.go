@@ -9,7 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/sidecar/status"
 )
 
 func TestEveryCommandPrintsJSONOrIsExempt(t *testing.T) {
@@ -49,6 +51,15 @@ func TestJSONHasEmptyListsInsteadOfNull(t *testing.T) {
 	}{Pointer: &inner{}, Table: map[string][]inner{"a": nil, "b": {{}}}})
 	if want := `{"List":[],"Pointer":{"List":[]},"Nil":null,"Table":{"a":[],"b":[{"List":[]}]}}` + "\n"; err != nil || out.String() != want {
 		t.Errorf("%s, %v", &out, err)
+	}
+}
+
+func TestAReportHasEmptyListsInsteadOfNull(t *testing.T) {
+	for _, report := range []*monitor.Report{{}, {Sidecar: &status.Report{}}} {
+		var out strings.Builder
+		if err := printJSON(&out, report); err != nil || !strings.Contains(out.String(), "\n  \"problems\": [],\n") {
+			t.Errorf("got %s, %v; want an empty list of problems", &out, err)
+		}
 	}
 }
 

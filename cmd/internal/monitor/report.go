@@ -1,8 +1,9 @@
 package monitor
 
 import (
-	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"io"
 	"strings"
@@ -168,11 +169,19 @@ func (r *Report) writeJSON(w io.Writer) error {
 	return r.withSidecar().WriteJSON(w, sections)
 }
 
-// MarshalJSON implements json.Marshaler.
-func (r *Report) MarshalJSON() ([]byte, error) {
-	var text bytes.Buffer
-	err := r.writeJSON(&text)
-	return text.Bytes(), err
+// MarshalJSONTo writes the fields that writeJSON does, with the options of the encoder.
+func (r *Report) MarshalJSONTo(e *jsontext.Encoder) error {
+	if r.Sidecar == nil {
+		return jsonv2.MarshalEncode(e, struct {
+			Overall
+			Sections
+		}{r.Overall, r.Sections})
+	}
+	return jsonv2.MarshalEncode(e, struct {
+		*status.Report
+		Sections
+		Lanes []status.Lane `json:"lanes"` // last, and never null
+	}{r.withSidecar(), r.Sections, append([]status.Lane{}, r.Sidecar.Lanes...)})
 }
 
 // UnmarshalJSON implements json.Unmarshaler. It also reads the report of a sidecar's HTTP input, which lists no roles.
