@@ -2,10 +2,11 @@ package postgres
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"errors"
+	"io"
 	"strconv"
-	"unicode/utf16"
-	"unicode/utf8"
+	"sync"
 )
 
 const (
@@ -17,88 +18,72 @@ const (
 	maxIntegerDigits, maxFractionDigits = 131072, 16383
 )
 
+// A jsonReader reads the tokens of a body in place.
+type jsonReader struct {
+	body    bytes.Buffer
+	decoder jsontext.Decoder
+}
+
+var jsonReaders = sync.Pool{New: func() any { return new(jsonReader) }}
+
 // fitsJSONB reports whether the type jsonb accepts a body. Near the limits it may say no although the type would.
 func fitsJSONB(body []byte) bool {
-	if len(body) > maxJSONBytes || !json.Valid(body) || !utf8.Valid(body) {
+	if len(body) > maxJSONBytes {
 		return false
 	}
-	depth, fits := 0, true
-	for i := 0; i < len(body) && fits; {
-		n := 1
-		switch c := body[i]; {
-		case c == '"':
-			n, fits = scanString(body[i:])
-		case isDigit(c):
-			n, fits = scanNumber(body[i:])
-		case c == '[' || c == '{':
-			depth++
-			fits = depth <= maxDepth
-		case c == ']' || c == '}':
-			depth--
+	r := jsonReaders.Get().(*jsonReader)
+	defer jsonReaders.Put(r)
+	defer r.reset(nil)
+	r.reset(body)
+	for r.nextFits() {
+		if r.decoder.StackDepth() == 0 { // the value is complete, and must be the only one
+			_, err := r.decoder.ReadToken()
+			return errors.Is(err, io.EOF)
 		}
-		i += n
 	}
-	return fits
+	return false
 }
 
-func isDigit(c byte) bool { return '0' <= c && c <= '9' }
-
-// scanString returns the length of the valid JSON string at the start of s. It does not fit with \u0000 or half a surrogate pair.
-func scanString(s []byte) (n int, fits bool) {
-	const escapeBytes = len(`\u0000`)
-	for n = 1; s[n] != '"'; {
-		switch {
-		case s[n] != '\\':
-			n++
-		case s[n+1] != 'u':
-			n += 2
-		default:
-			c := escaped(s[n:])
-			n += escapeBytes
-			if utf16.IsSurrogate(c) {
-				if utf16.DecodeRune(c, escaped(s[n:])) == utf8.RuneError {
-					return n, false
-				}
-				n += escapeBytes
-			} else if c == 0 {
-				return n, false
-			}
-		}
-	}
-	return n + 1, true
+func (r *jsonReader) reset(body []byte) {
+	r.body = *bytes.NewBuffer(body)
+	r.decoder.Reset(&r.body, jsontext.AllowDuplicateNames(true))
 }
 
-// escaped returns the value of the \uXXXX at the start of a part of a valid JSON string, or 0 if there is none.
-func escaped(s []byte) rune {
-	if !bytes.HasPrefix(s, []byte(`\u`)) {
-		return 0
+// nextFits reads one token. Like jsonb, the decoder rejects invalid UTF-8 and half a surrogate pair.
+func (r *jsonReader) nextFits() bool {
+	switch r.decoder.PeekKind() {
+	case '"':
+		literal, err := r.decoder.ReadValue()
+		return err == nil && !hasNUL(literal)
+	case '0':
+		literal, err := r.decoder.ReadValue()
+		return err == nil && fitsNumeric(literal)
 	}
-	c, _ := strconv.ParseUint(string(s[2:6]), 16, 16)
-	return rune(c)
+	_, err := r.decoder.ReadToken()
+	return err == nil && r.decoder.StackDepth() <= maxDepth
 }
 
-// scanNumber returns the length of the valid JSON number, without its sign, at the start of s.
-func scanNumber(s []byte) (n int, fits bool) {
-	digits := func() int {
-		from := n
-		for n < len(s) && isDigit(s[n]) {
-			n++
+// hasNUL reports whether a valid JSON string has the character U+0000.
+func hasNUL(literal []byte) bool {
+	if !bytes.Contains(literal, []byte(`\u0000`)) {
+		return false
+	}
+	text, _ := jsontext.AppendUnquote(nil, literal) // the backslash may itself be escaped
+	return bytes.IndexByte(text, 0) >= 0
+}
+
+// fitsNumeric reports whether the type numeric holds a valid JSON number.
+func fitsNumeric(literal []byte) bool {
+	digits := bytes.TrimPrefix(literal, []byte("-"))
+	exponent := 0
+	if i := max(bytes.IndexByte(digits, 'e'), bytes.IndexByte(digits, 'E')); i >= 0 {
+		stated, err := strconv.ParseInt(string(digits[i+1:]), 10, 24)
+		if err != nil {
+			return false
 		}
-		return n - from
+		digits = digits[:i]
+		exponent = int(stated)
 	}
-	integer, fraction, exponent := digits(), 0, 0
-	if n < len(s) && s[n] == '.' {
-		n++
-		fraction = digits()
-	}
-	if n < len(s) && s[n]|0x20 == 'e' {
-		from := n + 1
-		n += 2 // and a sign or the first digit
-		digits()
-		stated, err := strconv.ParseInt(string(s[from:n]), 10, 24)
-		if exponent = int(stated); err != nil {
-			return n, false
-		}
-	}
-	return n, integer+exponent <= maxIntegerDigits && fraction-exponent <= maxFractionDigits
+	integer, fraction, _ := bytes.Cut(digits, []byte("."))
+	return len(integer)+exponent <= maxIntegerDigits && len(fraction)-exponent <= maxFractionDigits
 }

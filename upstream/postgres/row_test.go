@@ -14,12 +14,27 @@ func nested(depth int) string { return strings.Repeat("[", depth) + strings.Repe
 var bodies = map[string]bool{
 	`{"a": [1, -2.5e3, "x", true, false]}`: true, ` 21.5 `: true, `null`: true, `"é😀"`: true, `"\ud83d\uDE00"`: true, `"\\u0000"`: true,
 	`"\uffff\u0001"`: true, `"1e999999 [[["`: true, `1e131071`: true, `1E-16383`: true, `0.5e-16382`: true, nested(maxDepth): true,
-	strings.Repeat("9", maxIntegerDigits): true,
+	strings.Repeat("9", maxIntegerDigits): true, `{"a":1,"a":2}`: true, `-1e+131071`: true,
 
-	``: false, `plain text`: false, `{"a":1}{"a":2}`: false, "\xef\xbb\xbf{}": false, "\"\xff\"": false, "\"\xed\xa0\x80\"": false, "\x00": false,
+	`[1`: false, `1 x`: false, `{1:2}`: false, ``: false, `plain text`: false, `{"a":1}{"a":2}`: false, "\xef\xbb\xbf{}": false, "\"\xff\"": false, "\"\xed\xa0\x80\"": false, "\x00": false,
 	`"a\u0000"`: false, `{"\u0000": 1}`: false, `"\\\u0000"`: false, `"\ud83d"`: false, `"\ude00"`: false, `"\ud83d\n"`: false,
 	`"\ud83d\ud83d"`: false, `"\ud83d\u0041"`: false, `1e131072`: false, `[-1e-16384]`: false, `0.50e-16382`: false, `0e99999999999999999999`: false,
 	nested(maxDepth + 1): false, nested(100_000): false, strings.Repeat("9", maxIntegerDigits+1): false,
+}
+
+func BenchmarkFitsJSONB(b *testing.B) {
+	const reading = `{"sensor":"pump-7","time":"2026-03-01T12:00:00Z","rpm":1200,"celsius":61.25,"ok":true}`
+	for name, body := range map[string][]byte{
+		"reading":  []byte(reading),
+		"readings": []byte("[" + strings.Repeat(reading+",", 99) + reading + "]"),
+		"text":     []byte("pump 7 runs at 1200 rpm"),
+	} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				fitsJSONB(body)
+			}
+		})
+	}
 }
 
 func TestFitsJSONB(t *testing.T) {
