@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"uuid"
 
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
@@ -262,7 +263,7 @@ func idempotencyKey(source string, ms []message.Message, c *call) string {
 func uuidOf(h hash.Hash) string {
 	id := h.Sum(nil)
 	id[6], id[8] = id[6]&0x0f|0x80, id[8]&0x3f|0x80 // version 8 of RFC 9562
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
+	return uuid.UUID(id).String()
 }
 
 // Explain implements forward.Publisher.

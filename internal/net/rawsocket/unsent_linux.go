@@ -3,7 +3,8 @@ package rawsocket
 import (
 	"net"
 	"syscall"
-	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // Unsent returns the bytes in the kernel's send buffer that the peer has not acknowledged, or 0 if
@@ -16,10 +17,10 @@ func Unsent(conn net.Conn) int64 {
 	if !ok {
 		return 0
 	}
-	var n int32
+	var n int
 	if raw, err := socket.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // a failure leaves n at 0
-			_, _, _ = syscall.Syscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&n)))
+			n, _ = unix.IoctlGetInt(int(fd), unix.TIOCOUTQ)
 		})
 	}
 	return int64(n)
