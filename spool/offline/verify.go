@@ -109,10 +109,10 @@ func (c *checker) log(ctx context.Context, progress func(done, total int64)) (er
 
 // damageText is a cause without the address of the mapped byte.
 func damageText(cause error) string {
-	if text := cause.Error(); !strings.HasPrefix(text, "fault in mapped memory") {
-		return text
+	if fault, ok := errors.AsType[*segment.FaultError](cause); ok {
+		return strings.Replace(cause.Error(), fault.Error(), "the device cannot read it", 1)
 	}
-	return "the device cannot read it"
+	return cause.Error()
 }
 
 func (c *checker) lose(from, to int64) {

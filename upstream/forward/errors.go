@@ -42,6 +42,8 @@ type Letter struct {
 	Content *Content
 	// Final means that the server has stored the request except for records that it calls bad. The letter is a leftover.
 	Final bool
+	// Conflict means that a replay of the leftover may undo later writes. It is not stored; the reason tells the operator.
+	Conflict bool
 	// Discardable means that a gap record will do if leftovers have used their space, as the producer would have dropped it.
 	Discardable bool
 	// Retry means that the producer would have repeated the request, so that the letter is tried again without an operator.

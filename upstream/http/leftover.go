@@ -2,7 +2,6 @@ package http
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/http/httpapi"
@@ -61,7 +60,7 @@ func (r *request) leftoverOf(rest *remainder) *forward.RejectedError {
 	if rest == nil || rest.bad == nil {
 		return nil
 	}
-	letter := forward.Letter{Content: &forward.Content{Body: rest.bad}, Final: true, Discardable: r.target != ""}
+	letter := forward.Letter{Content: &forward.Content{Body: rest.bad}, Final: true, Conflict: rest.conflict, Discardable: r.target != ""}
 	if rest.conflict {
 		return &forward.RejectedError{Reason: conflictWarning + rest.badReason, Letter: letter}
 	}
@@ -77,10 +76,9 @@ func (r *request) mergeLeftovers() {
 		if rejection == nil || !rejection.Final {
 			continue
 		}
-		conflict := strings.HasPrefix(rejection.Reason, conflictWarning)
-		first := firsts[conflict]
+		first := firsts[rejection.Conflict]
 		if first == nil {
-			firsts[conflict] = rejection
+			firsts[rejection.Conflict] = rejection
 			continue
 		}
 		first.Content.Body = append(first.Content.Body, rejection.Content.Body...)
