@@ -269,3 +269,9 @@ func FuzzStoredValues(f *testing.F) {
 		}
 	})
 }
+
+func TestAMissingKeyOfRaftsMemoryStoreIsNotFound(t *testing.T) {
+	if _, err := raft.NewInmemStore().Get([]byte("missing")); !isNotFound(err) {
+		t.Errorf("got %v, want %v", err, errNotFound)
+	}
+}

@@ -55,7 +55,12 @@ func socksProxy(login string) func(net.Conn) {
 			return
 		}
 		_, _ = fmt.Fprint(c, "\x01\x00")
-		if string(take(take(5)[4]+2)) != "core\x00\x01" {
+		target := string(take(take(5)[4] + 2))
+		if target == "core\x00\x02" {
+			_, _ = fmt.Fprint(c, "\x05\x02\x00\x01\x00\x00\x00\x00\x00\x00")
+			return
+		}
+		if target != "core\x00\x01" {
 			_, _ = fmt.Fprint(c, "\x05\x05\x00\x01\x00\x00\x00\x00\x00\x00")
 			return
 		}
@@ -86,6 +91,7 @@ func TestProxies(t *testing.T) {
 		{env: "ALL_PROXY=socks5://proxy", err: "no acceptable authentication", rejected: true},
 		{env: "ALL_PROXY=socks5://edge:s3cret@proxy", err: "authentication failed", rejected: true},
 		{env: "ALL_PROXY=socks5://" + escaped + "proxy", target: "core:3", err: "ALL_PROXY: connection refused"},
+		{env: "ALL_PROXY=socks5://" + escaped + "proxy", target: "core:2", err: "ALL_PROXY: connection not allowed", rejected: true},
 		{env: "ALL_PROXY=socks5://proxy:81", err: "no response"},
 		{env: "ALL_PROXY=socks4://edge:s3cret@proxy", err: "the scheme must be"},
 		{env: "HTTPS_PROXY=http://" + login + "@proxy", err: "percent-encoded"},
