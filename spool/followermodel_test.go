@@ -169,7 +169,7 @@ func (g *group) stepLeader() {
 		g.append(1 + g.rng.IntN(12))
 	case op < 70:
 		for _, c := range s.queues.Cursors().All() {
-			if left := c.Queue().Max() - c.Offset(); c.Queue().Topic() == "busy" || g.rng.IntN(6) == 0 {
+			if left := c.Queue().DispatchedMax() - c.Offset(); c.Queue().Topic() == "busy" || g.rng.IntN(6) == 0 {
 				c.Advance(c.Offset() + left - g.rng.Int64N(left/4+1))
 			}
 		}

@@ -60,7 +60,7 @@ func (q *Queue) Max() int64 { return q.inner().CommittedMax() }
 
 // DispatchedMax returns the offset after the newest dispatched message. Unlike Max it never waits, so on a busy queue
 // it may lack acknowledged messages. It is for sends, watchers of a queue, and loops over all queues; see Spool.CatchUp.
-func (q *Queue) DispatchedMax() int64 { return q.inner().Max() }
+func (q *Queue) DispatchedMax() int64 { return q.inner().DispatchedMax() }
 
 // Clamp returns min(offset, q.Max()). It waits only if offset is beyond DispatchedMax.
 func (q *Queue) Clamp(offset int64) int64 {
@@ -114,7 +114,7 @@ func (s *Spool) Queues() iter.Seq[*Queue] {
 	return func(yield func(*Queue) bool) {
 		s.CatchUp()
 		for _, q := range s.queues.All() {
-			if q.Max() > 0 && !yield((*Queue)(q)) {
+			if q.DispatchedMax() > 0 && !yield((*Queue)(q)) {
 				return
 			}
 		}

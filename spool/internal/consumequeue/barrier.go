@@ -45,17 +45,17 @@ func (b *Barrier) endPass() {
 	}
 }
 
-// CommittedMax is Max including all committed messages that Append has stored, within the time limit of CatchUp.
+// CommittedMax is DispatchedMax including all committed messages that Append has stored, within the time limit of CatchUp.
 func (q *Queue) CommittedMax() int64 {
 	if s := q.topic.store; s.Dispatched() < s.log.Committed() && q.mayGrow() {
 		s.Barrier.CatchUp()
 	}
-	return q.Max()
+	return q.DispatchedMax()
 }
 
-// MaxFor returns Max if count messages from an offset on are dispatched, and otherwise CommittedMax.
+// MaxFor returns DispatchedMax if count messages from an offset on are dispatched, and otherwise CommittedMax.
 func (q *Queue) MaxFor(offset, count int64) int64 {
-	if end := q.Max(); offset <= end-count {
+	if end := q.DispatchedMax(); offset <= end-count {
 		return end
 	}
 	return q.CommittedMax()
@@ -63,7 +63,7 @@ func (q *Queue) MaxFor(offset, count int64) int64 {
 
 // mayGrow reports whether appended messages may be waiting for dispatch. A light queue has no tail that would tell.
 func (q *Queue) mayGrow() bool {
-	return q.target.Tail().Next > q.Max() || message.IsLightQueue(q.Topic())
+	return q.target.Tail().Next > q.DispatchedMax() || message.IsLightQueue(q.Topic())
 }
 
 // CatchUp waits until the records that are committed now are dispatched, for at most maxReadWait. After a

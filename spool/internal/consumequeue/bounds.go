@@ -18,7 +18,7 @@ type Deletion struct {
 func (s *Store) RaiseMins(d Deletion, releasing func(q *Queue, below int64)) (first error) {
 	for _, q := range s.All() {
 		deletions, was := q.Deletions(), q.StoredMin()
-		if was == q.Max() {
+		if was == q.DispatchedMax() {
 			continue
 		}
 		to, err := s.FirstAtOrAfter(q, was, d.To)

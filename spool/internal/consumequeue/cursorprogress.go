@@ -82,7 +82,7 @@ func (c *Cursor) identity() uint64 {
 // hashRecord returns a hash of the record at an offset, which includes its log offset and its store time.
 // Unlike Read, it neither waits for the dispatcher nor repairs anything.
 func (s *Store) hashRecord(q *Queue, offset int64) (hash uint64, ok bool) {
-	if offset < q.Min() || offset >= q.Max() {
+	if offset < q.Min() || offset >= q.DispatchedMax() {
 		return 0, false
 	}
 	defer segment.PanicOnFault()()

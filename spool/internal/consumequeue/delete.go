@@ -75,9 +75,9 @@ func (s *Store) buryLocked(tp *topic, at int64, old []*Queue, emptied func(*Queu
 	tp.deletedAt.Store(at)
 	tp.deletions.Add(1)
 	for _, q := range old {
-		s.totals.maxSum -= q.Max()
+		s.totals.maxSum -= q.DispatchedMax()
 		s.totals.minSum -= q.StoredMin()
-		if q.Max() > 0 {
+		if q.DispatchedMax() > 0 {
 			s.totals.nonEmpty--
 		}
 		q.pending = nil

@@ -79,7 +79,7 @@ func (s *Store) Measure(q *Queue, from, to int64) (bytes, first int64, err error
 		}
 	})
 	switch {
-	case from < q.StoredMin() || to > q.Max() || errors.Is(err, fs.ErrNotExist): // deleted just now
+	case from < q.StoredMin() || to > q.DispatchedMax() || errors.Is(err, fs.ErrNotExist): // deleted just now
 		return 0, 0, ErrGone
 	case err != nil:
 		return 0, 0, err
@@ -110,7 +110,7 @@ func (s *Store) searchLogOffset(q *Queue, from, to, logOffset int64) (int64, err
 // Max. It skips the gaps that pad a queue's first file.
 func (s *Store) FirstAtOrAfter(q *Queue, from, logOffset int64) (int64, error) {
 	match := func(_ int64, e Entry) bool { return e.LogOffset >= logOffset && (!e.Gap || e.LogOffset != 0) }
-	end := q.Max()
+	end := q.DispatchedMax()
 	if from >= end {
 		return end, nil
 	}

@@ -415,7 +415,7 @@ func spared(removed []*Queue) func(*Queue) bool {
 	for _, q := range removed {
 		set[q] = true
 	}
-	return func(q *Queue) bool { return q.Max() > 0 && !set[q] }
+	return func(q *Queue) bool { return q.DispatchedMax() > 0 && !set[q] }
 }
 
 func (f *fileLayout) snapshot(int64) (layoutSnapshot, error) {

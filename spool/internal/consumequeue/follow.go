@@ -64,7 +64,7 @@ func (s *Store) Retained() seed.Retained {
 	}
 	for _, q := range s.All() {
 		first := q.StoredMin()
-		if first >= q.Max() {
+		if first >= q.DispatchedMax() {
 			continue
 		}
 		if e, err := s.EntryAt(q, first); err != nil || e.LogOffset < r.Start { // in doubt, the follower keeps it

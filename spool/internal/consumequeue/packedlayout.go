@@ -31,10 +31,10 @@ func (s *Store) packIfLargeLocked() {
 	}
 	queues := s.totals.nonEmpty
 	for _, q := range s.dispatcher.touched {
-		if q.StoredMin() > q.Max() { // its pending entries pad a file
+		if q.StoredMin() > q.DispatchedMax() { // its pending entries pad a file
 			return
 		}
-		if q.Max() == 0 {
+		if q.DispatchedMax() == 0 {
 			queues++
 		}
 	}
@@ -103,7 +103,7 @@ func (s *Store) packAll(files *fileLayout) (*pack.Store, error) {
 	}
 	buf := make([]byte, 64<<10/EntrySize*EntrySize)
 	for _, q := range s.All() {
-		at, end := q.StoredMin(), q.Max()
+		at, end := q.StoredMin(), q.DispatchedMax()
 		if end == 0 {
 			continue
 		}
@@ -249,7 +249,7 @@ func (s *Store) writeTogether(queues []*Queue) bool {
 	}
 	writes := make([]pack.Write, len(queues))
 	for i, q := range queues {
-		writes[i] = pack.Write{Queue: p.packedQueue(q), Offset: q.Max(), Units: q.pending}
+		writes[i] = pack.Write{Queue: p.packedQueue(q), Offset: q.DispatchedMax(), Units: q.pending}
 	}
 	return p.pack.WriteAll(writes) == nil
 }
@@ -260,7 +260,7 @@ func (p *packedLayout) restart(q *Queue, at int64) (first int64, err error) {
 }
 
 func (p *packedLayout) cut(q *Queue, _ int64) error {
-	p.pack.Cut(q.packed, q.Max())
+	p.pack.Cut(q.packed, q.DispatchedMax())
 	return nil
 }
 

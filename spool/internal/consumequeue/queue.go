@@ -51,8 +51,8 @@ func (q *Queue) Min() int64 {
 // StoredMin is Min including the messages that Hide has hidden.
 func (q *Queue) StoredMin() int64 { return q.min.Load() }
 
-// Max returns the offset after the newest dispatched message. Readers use MaxFor.
-func (q *Queue) Max() int64 { return q.max.Load() }
+// DispatchedMax returns the offset after the newest dispatched message. Readers use MaxFor.
+func (q *Queue) DispatchedMax() int64 { return q.max.Load() }
 
 // Deletions returns how often the topic has been deleted since Open.
 func (q *Queue) Deletions() int64 { return q.topic.deletions.Load() }
@@ -86,7 +86,7 @@ func (q *Queue) setBounds(from, to int64) {
 
 // Wait returns nil once Max is above offset or the topic has been deleted, or else ctx's error.
 func (q *Queue) Wait(ctx context.Context, offset int64) error {
-	for q.Max() <= offset {
+	for q.DispatchedMax() <= offset {
 		q.mu.Lock()
 		if q.grown == nil {
 			q.grown = make(chan struct{})
@@ -95,7 +95,7 @@ func (q *Queue) Wait(ctx context.Context, offset int64) error {
 		q.waited.Store(true)
 		q.mu.Unlock()
 		// This check sees growth before waited was set; later growth closes the channel.
-		if q.Max() > offset {
+		if q.DispatchedMax() > offset {
 			break
 		}
 		select {
@@ -160,7 +160,7 @@ func (q *Queue) Watch(offset int64, w *Watch) bool {
 	q.waited.Store(true)
 	q.mu.Unlock()
 	// This check sees growth before waited was set; later growth wakes w.
-	return q.Max() == offset || !q.Unwatch(w)
+	return q.DispatchedMax() == offset || !q.Unwatch(w)
 }
 
 // Unwatch ends the wait of w. It returns false if Grown has been or is about to be called.

@@ -38,7 +38,7 @@ func (s *Store) readEntriesAhead(q *Queue, at int64, buf []byte) (int, error) {
 	defer w.mu.Unlock()
 	version := s.readAhead.version.Load()
 	if w.queue != q || w.version != version || at < w.first || at-w.first >= int64(len(w.entries)/EntrySize) {
-		backlog := min(q.Max()-at, windowEntries)
+		backlog := min(q.DispatchedMax()-at, windowEntries)
 		if backlog*EntrySize <= int64(len(buf)) {
 			return s.readEntries(q, at, buf)
 		}

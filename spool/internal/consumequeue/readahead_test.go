@@ -22,14 +22,14 @@ func TestReadAheadReturnsTheStoredEntries(t *testing.T) {
 			case n == 0:
 				_, err := f.DeleteTopic("A", func() bool { return false })
 				must(t, err)
-			case n < 30 || q.Max() == 0:
+			case n < 30 || q.DispatchedMax() == 0:
 				f.base.Append(t, q.Target(), &message.Message{Body: []byte("x")})
 				must(t, f.DispatchAll())
 			case n < 40:
-				must(t, f.rewriteEntry(q, rng.Int64N(q.Max()), Entry{LogOffset: f.log.End() - 1, Size: int32(step)}))
+				must(t, f.rewriteEntry(q, rng.Int64N(q.DispatchedMax()), Entry{LogOffset: f.log.End() - 1, Size: int32(step)}))
 			default:
-				at, buf := rng.Int64N(q.Max()), make([]byte, 2*EntrySize)
-				count, err := f.readEntriesAhead(q, at, buf[:min(q.Max()-at, 2)*EntrySize])
+				at, buf := rng.Int64N(q.DispatchedMax()), make([]byte, 2*EntrySize)
+				count, err := f.readEntriesAhead(q, at, buf[:min(q.DispatchedMax()-at, 2)*EntrySize])
 				must(t, err)
 				for i := range max(count, 1) {
 					want, err := f.EntryAt(q, at+int64(i))

@@ -148,7 +148,7 @@ func (r *replay) replayRetained() error {
 		err := s.log.Reader.ScanRetained(f, f.From, func(v *message.View) bool {
 			s.eachPlace(v, func(q *Queue, at int64) {
 				if v.PhysicalOffset() < s.log.Base() {
-					r.oldEnds[q] = max(r.oldEnds[q], q.Max())
+					r.oldEnds[q] = max(r.oldEnds[q], q.DispatchedMax())
 					s.addEntry(q, at, s.entryOf(v))
 				}
 			})
@@ -231,7 +231,7 @@ func (r *replay) restoreEnds() error {
 	for q, end := range r.oldEnds {
 		if q.next() < end {
 			logOffset := s.log.Base()
-			if e, err := s.EntryAt(q, q.Max()-1); err == nil {
+			if e, err := s.EntryAt(q, q.DispatchedMax()-1); err == nil {
 				logOffset = e.LogOffset
 			}
 			s.skipTo(q, end, logOffset)
@@ -243,7 +243,7 @@ func (r *replay) restoreEnds() error {
 // cutQueues drops the entries of the records at or after a log offset.
 func (s *Store) cutQueues(end int64) error {
 	for _, q := range s.All() {
-		oldMax := q.Max()
+		oldMax := q.DispatchedMax()
 		at, err := s.searchLogOffset(q, q.StoredMin(), oldMax, end)
 		if err == nil && at < oldMax {
 			q.max.Store(at)

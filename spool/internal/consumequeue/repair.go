@@ -57,7 +57,7 @@ func (s *Store) rangeBetweenNeighbours(q *Queue, at int64) (from, to int64) {
 			break
 		}
 	}
-	for p := at + 1; p < min(q.Max(), at+repairDistance); p++ {
+	for p := at + 1; p < min(q.DispatchedMax(), at+repairDistance); p++ {
 		if e, ok := s.intactEntry(q, p); ok {
 			to = e.LogOffset
 			break

@@ -21,7 +21,7 @@ func (s *Store) lastLogOffset(q *Queue) (int64, error) {
 	if n := len(q.pending); n > 0 {
 		return DecodeEntry(q.pending[n-EntrySize:]).LogOffset, nil
 	}
-	e, err := s.EntryAt(q, q.Max()-1)
+	e, err := s.EntryAt(q, q.DispatchedMax()-1)
 	return e.LogOffset, err
 }
 

@@ -70,7 +70,7 @@ func (s *Store) restoreEntry(q *Queue, at int64, e Entry, result *Restored) erro
 	switch {
 	case at < q.StoredMin():
 		result.Rebuild = result.Rebuild || e.LogOffset >= s.log.CompleteFrom()
-	case at >= q.Max():
+	case at >= q.DispatchedMax():
 		result.Changed = true
 		s.addEntry(q, at, e)
 	default:

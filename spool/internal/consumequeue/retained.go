@@ -48,7 +48,7 @@ func (s *Store) boundRetained() {
 func (s *Store) queueStart(q *Queue, logOffset int64) *commitlog.QueueStart {
 	inLog, err := s.FirstAtOrAfter(q, q.StoredMin(), logOffset)
 	if err != nil {
-		inLog = q.Max()
+		inLog = q.DispatchedMax()
 	}
 	return &commitlog.QueueStart{
 		First: q.StoredMin(), At: inLog,

@@ -48,7 +48,7 @@ func (s *Store) snapshot(sequence int64) (slot checkpoint.Slot, flushTo int64, s
 func (s *Store) recount() {
 	s.totals = totals{}
 	for _, q := range s.All() {
-		if n := q.Max(); n > 0 {
+		if n := q.DispatchedMax(); n > 0 {
 			s.totals.maxSum += n
 			s.totals.nonEmpty++
 		}

@@ -95,8 +95,8 @@ func TestQueuesAndCursorsFollowDeletedSegments(t *testing.T) {
 		if first == 0 || f.texts(q) != strings.Join(letters[first:], "") || c.Offset() != first || f.Stats().LostByCursors != first-2 {
 			t.Errorf("the queue starts at %d with %q; the cursor is at %d and lost %d", first, f.texts(q), c.Offset(), f.Stats().LostByCursors)
 		}
-		if q = f.crash().Queue("A", 0); q.Min() != first || q.Max() != 26 {
-			t.Errorf("after a crash the queue is [%d, %d), want [%d, 26)", q.Min(), q.Max(), first)
+		if q = f.crash().Queue("A", 0); q.Min() != first || q.DispatchedMax() != 26 {
+			t.Errorf("after a crash the queue is [%d, %d), want [%d, 26)", q.Min(), q.DispatchedMax(), first)
 		}
 	})
 }

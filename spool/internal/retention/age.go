@@ -174,7 +174,7 @@ func (m *Manager) hideExpiredByTopic() {
 	g := m.group()
 	for _, q := range m.queues.All() {
 		age, ok := m.o.TopicMaxAge(q.Topic())
-		if !ok || q.Min() >= q.Max() {
+		if !ok || q.Min() >= q.DispatchedMax() {
 			continue
 		}
 		floor, forwarded := floors[q]

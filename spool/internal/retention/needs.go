@@ -107,7 +107,7 @@ func (m *Manager) updateNeeds() {
 
 // logOffsetOf returns the log offset of a message, or that of the next one to be dispatched. After an error it is 0.
 func (m *Manager) logOffsetOf(q *consumequeue.Queue, at int64) int64 {
-	if dispatched := m.queues.Dispatched(); at >= q.Max() {
+	if dispatched := m.queues.Dispatched(); at >= q.DispatchedMax() {
 		return dispatched
 	}
 	e, _ := m.queues.EntryAt(q, at)

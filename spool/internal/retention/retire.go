@@ -128,12 +128,12 @@ func (m *Manager) cursorWithin(from, to int64) string {
 			oldest = q.StoredMin()
 		}
 		if m.hasWithin(q, max(at, oldest), from, to) {
-			return fmt.Sprintf("cursor %q on %s queue %d is at offset %d of %d", c.Name(), q.Topic(), q.ID(), at, q.Max())
+			return fmt.Sprintf("cursor %q on %s queue %d is at offset %d of %d", c.Name(), q.Topic(), q.ID(), at, q.DispatchedMax())
 		}
 	}
 	for q, at := range m.needs.floors {
 		if m.hasWithin(q, max(at, q.Min()), from, to) {
-			return fmt.Sprintf("%s queue %d is unread from offset %d of %d", q.Topic(), q.ID(), max(at, q.Min()), q.Max())
+			return fmt.Sprintf("%s queue %d is unread from offset %d of %d", q.Topic(), q.ID(), max(at, q.Min()), q.DispatchedMax())
 		}
 	}
 	return ""
@@ -142,7 +142,7 @@ func (m *Manager) cursorWithin(from, to int64) string {
 // hasWithin reports whether a queue may have a message, at or after an offset, whose log offset is in [from, to).
 func (m *Manager) hasWithin(q *consumequeue.Queue, at, from, to int64) bool {
 	first, err := m.queues.FirstAtOrAfter(q, at, from)
-	if err == nil && first >= q.Max() {
+	if err == nil && first >= q.DispatchedMax() {
 		return false
 	}
 	e, entryErr := m.queues.EntryAt(q, first)

@@ -48,7 +48,7 @@ func (t *tally) follow() error {
 	floors := t.floors()
 	for q := range t.counted {
 		if _, ok := floors[q]; !ok {
-			floors[q] = q.Max()
+			floors[q] = q.DispatchedMax()
 		}
 	}
 	for q, floor := range floors {
@@ -63,7 +63,7 @@ var errRecount = errors.New("the topic was deleted")
 
 // move makes the tally include a queue from floor to its end.
 func (t *tally) move(q *consumequeue.Queue, floor int64) error {
-	now := countedRange{deletions: q.Deletions(), to: q.Max()}
+	now := countedRange{deletions: q.Deletions(), to: q.DispatchedMax()}
 	now.from = min(max(floor, q.StoredMin()), now.to)
 	was, ok := t.counted[q]
 	if !ok {
