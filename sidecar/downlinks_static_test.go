@@ -38,7 +38,7 @@ func TestDownlinkFollowsAStaticQueueThereAndBack(t *testing.T) {
 					HostedQueues: map[int32][]protocol.LogicQueueMappingItem{0: items},
 				}, false))
 				if gen > 0 { // as request 513 does
-					b.Queries().Spool.Queue("commands", gen-1).Call()
+					b.Queries().Spool.Queue("commands", gen-1).Wake()
 				}
 			}
 			q.queue = protocol.MessageQueue{Topic: "commands", BrokerName: leader}

@@ -9,9 +9,7 @@ import (
 )
 
 // A Cursor is a durable read position in a queue. Its methods may be called concurrently.
-type Cursor consumequeue.Cursor
-
-func (c *Cursor) inner() *consumequeue.Cursor { return (*consumequeue.Cursor)(c) }
+type Cursor = consumequeue.Cursor
 
 // A CursorInfo describes one cursor.
 type CursorInfo struct {
@@ -22,45 +20,6 @@ type CursorInfo struct {
 	Durable int64 // what a restart begins with
 }
 
-// Name returns the cursor's name.
-func (c *Cursor) Name() string { return c.inner().Name() }
-
-// Queue returns the cursor's queue.
-func (c *Cursor) Queue() *Queue { return (*Queue)(c.inner().Queue()) }
-
-// Offset returns the queue offset of the next message to read.
-func (c *Cursor) Offset() int64 { return c.inner().Offset() }
-
-// Durable returns the lowest offset that a restart could begin with.
-func (c *Cursor) Durable() int64 { return c.inner().Durable() }
-
-// Life distinguishes the incarnations of a topic, also across restarts. Cursors created after a deletion
-// have a greater number than earlier ones, as long as the log reaches back to the deletion.
-func (c *Cursor) Life() int64 { return c.inner().Since() }
-
-// Advance moves the cursor forward to an offset, never back. The move is durable within
-// Options.CursorInterval, and when Run has returned.
-func (c *Cursor) Advance(to int64) { c.inner().Advance(to) }
-
-// AdvanceLazily is Advance for messages that do no harm if a crash has them read again. A spool that spares its flash
-// with Options.FlushWindow may take half a minute to make the move durable.
-func (c *Cursor) AdvanceLazily(to int64) { c.inner().AdvanceLazily(to) }
-
-// Cursors returns the queue's cursors, in a slice that must not be modified.
-func (q *Queue) Cursors() []*Cursor { return convertAll[Cursor](q.inner().Cursors()) }
-
-// GiveUp advances all cursors to an offset, and hides the messages before it until the next Open.
-func (q *Queue) GiveUp(before int64) {
-	for _, c := range q.Cursors() {
-		c.Advance(before)
-	}
-	q.inner().Hide(before)
-}
-
-// ShowFrom hides the messages before an offset until the next Open, and shows the later ones that were hidden. It moves
-// no cursor, and one that stays before the offset retains its messages.
-func (q *Queue) ShowFrom(offset int64) { q.inner().ShowFrom(offset) }
-
 // Cursor returns the cursor with that name in q, creating it at offset start if necessary. A new cursor
 // retains its messages at once, and becomes durable as a move does.
 func (s *Spool) Cursor(name string, q *Queue, start int64) (c *Cursor, err error) {
@@ -68,7 +27,7 @@ func (s *Spool) Cursor(name string, q *Queue, start int64) (c *Cursor, err error
 		return nil, ErrFollower
 	}
 	err = s.whileOpen(func() error {
-		c = (*Cursor)(s.queues.Cursors().Get(name, q.inner(), start))
+		c = s.queues.Cursors().Get(name, q, start)
 		return nil
 	})
 	return c, err
@@ -93,18 +52,14 @@ func (s *Spool) RetainAll() { s.queues.Cursors().RetainAll() }
 
 // RemoveCursors durably removes the cursors with that name from some queues.
 func (s *Spool) RemoveCursors(name string, queues ...*Queue) error {
-	return s.whileOpen(func() error { return s.queues.Cursors().Remove(name, convertAll[consumequeue.Queue](queues)) })
+	return s.whileOpen(func() error { return s.queues.Cursors().Remove(name, queues) })
 }
 
 // RewindCursors durably moves each cursor back to the given offset, or to the oldest message of its
 // queue if that is later. The cursors retain those messages again at once, even if the save fails.
 func (s *Spool) RewindCursors(to map[*Cursor]int64) error {
-	offsets := make(map[*consumequeue.Cursor]int64, len(to))
-	for c, offset := range to {
-		offsets[c.inner()] = offset
-	}
 	return s.whileOpen(func() error {
-		s.queues.Cursors().Rewind(offsets, s.retention.Pause)
+		s.queues.Cursors().Rewind(to, s.retention.Pause)
 		return s.queues.Cursors().Save()
 	})
 }
@@ -113,7 +68,7 @@ func (s *Spool) RewindCursors(to map[*Cursor]int64) error {
 // has a new name already is removed. A power cut leaves either all old names or all new ones. The
 // old Cursor values no longer belong to the spool afterwards, even if the save fails.
 func (s *Spool) RenameCursors(names map[string]string, queues ...*Queue) error {
-	return s.whileOpen(func() error { return s.queues.Cursors().Rename(names, convertAll[consumequeue.Queue](queues)) })
+	return s.whileOpen(func() error { return s.queues.Cursors().Rename(names, queues) })
 }
 
 // BeforeCursorSave sets a function, or nil, that each save of the cursors calls after it has read their
@@ -125,7 +80,7 @@ func (s *Spool) BeforeCursorSave(f func()) { s.queues.Cursors().BeforeSave(f) }
 // BeforeCursorSave. After a power cut or a failed write, and in a replicated spool, only Cursor.Durable is certain.
 func (s *Spool) RecordProgress(c *Cursor) {
 	_ = s.whileOpen(func() error { // a closed spool has no progress
-		s.queues.Cursors().RecordProgress(c.inner())
+		s.queues.Cursors().RecordProgress(c)
 		return nil
 	})
 }

@@ -35,6 +35,6 @@ type IndexState struct {
 // dispatch is more than a second behind or the index is being rebuilt. It compares real keys, not hashes.
 func (s *Spool) Find(ctx context.Context, q KeyQuery, into *Records) (IndexState, error) {
 	query := keyindex.Query{Topic: q.Topic, Key: q.Key, Kind: keyindex.Kind(q.Kind), Begin: q.Begin, End: q.End, Max: q.Max}
-	indexed, err := s.index.Find(ctx, query, &into.r)
+	indexed, err := s.index.Find(ctx, query, into)
 	return IndexState{Time: s.queues.LastStoreTime(), Offset: indexed}, err
 }

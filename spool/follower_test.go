@@ -14,6 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool/internal/consumequeue"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 )
@@ -229,7 +230,7 @@ func TestRepeatedQueueOffsetDeletesNothing(t *testing.T) {
 	eachLayout(t, func(t *testing.T, o Options) {
 		leader, follower := openRole(t, inNewDir(t, o), Leader), openRole(t, o, Follower)
 		appendTo(t, leader, "T", 0, 3)
-		leader.Queue("T", 0).inner().Target().Reset(2)
+		consumequeue.TargetOf(leader.Queue("T", 0)).Reset(2)
 		appendTo(t, leader, "T", 0, 2)
 		catchUp(t, leader, follower)
 		if q := follower.Queue("T", 0); len(bodies(t, follower, q)) != 4 || len(follower.Tombstones()) > 0 {

@@ -351,7 +351,7 @@ func (g *group) check(who string, s, reference *Spool, sameMin bool) {
 		if len(g.leader.Queue(n.topic, n.id).Cursors()) == 0 && len(s.log.Retained().Files())+len(reference.log.Retained().Files()) > 0 {
 			// A start shows whatever retained records such a queue happens to have, in case its cursor was lost.
 			var err error
-			wantFirst, err = reference.queues.FirstAtOrAfter(ref.inner(), ref.Min(), reference.log.CompleteFrom())
+			wantFirst, err = reference.queues.FirstAtOrAfter(ref, ref.Min(), reference.log.CompleteFrom())
 			must(g.t, err)
 			exact = false
 		}

@@ -40,7 +40,7 @@ func bodiesOf(t *testing.T, s *Spool, topic string, id int32) string {
 	var bodies []string
 	recs.Each(func(rec []byte) bool {
 		v, err := message.ViewOf(rec)
-		if err != nil || !consumequeue.IsRecordOf(&v, q.inner(), int64(len(bodies))) {
+		if err != nil || !consumequeue.IsRecordOf(&v, q, int64(len(bodies))) {
 			t.Errorf("message %d of %s is not there: %v, %q", len(bodies), topic, err, v.Properties())
 		}
 		bodies = append(bodies, string(v.Body()))

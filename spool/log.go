@@ -18,14 +18,14 @@ import (
 // A failed message leaves no record and takes no queue offset, and the next Append may succeed.
 func (s *Spool) Append(b *Batch) error {
 	s.retention.BeforeAppend()
-	return s.log.Append(&b.b)
+	return s.log.Append(&b.Batch)
 }
 
 // AppendPart is Append for the messages [from, to) of a batch, which must be whole groups. All messages
 // after a failed one fail too, so that a retry keeps their order.
 func (s *Spool) AppendPart(b *Batch, from, to int) error {
 	s.retention.BeforeAppend()
-	return s.log.AppendPart(&b.b, from, to)
+	return s.log.AppendPart(&b.Batch, from, to)
 }
 
 // Clock returns the clock of the spool and of the parts that are built on it.
@@ -42,11 +42,11 @@ func (s *Spool) WatchClock(f func(ClockChange)) { s.log.WatchClock(f) }
 // of the clock are unknown, but none is younger than the time for which the last of them has been in this store.
 func (s *Spool) Correction(q *Queue, now clock.Reading) timeshift.Correction {
 	c := timeshift.Correction{Shifts: s.log.Shifts(now.Wall)}
-	end, err := s.queues.FirstAtOrAfter(q.inner(), q.Min(), s.endAtOpen)
+	end, err := s.queues.FirstAtOrAfter(q, q.Min(), s.endAtOpen)
 	if err != nil || end <= q.Min() {
 		return c
 	}
-	if last, err := s.queues.EntryAt(q.inner(), end-1); err == nil {
+	if last, err := s.queues.EntryAt(q, end-1); err == nil {
 		c.Bound = timeshift.Bound{Before: last.LogOffset + 1, Latest: now.Time.Add(-s.retention.Age(last.LogOffset)).UnixMilli()}
 	}
 	return c

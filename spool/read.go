@@ -13,27 +13,7 @@ import (
 
 // Records are the result of a read: slices of mapped log files, which stay mapped until Release. One
 // goroutine uses them at a time; reusing them allocates nothing. The zero value is ready.
-type Records struct{ r commitlog.Records }
-
-// Len returns the number of records.
-func (r *Records) Len() int { return r.r.Len() }
-
-// Bytes returns the stored size of all records.
-func (r *Records) Bytes() int { return r.r.Bytes() }
-
-// Err returns the device fault that ended the last Each or AppendTo early, or nil.
-func (r *Records) Err() error { return r.r.Err() }
-
-// Each calls f with each record until f returns false. A record is as stored, including its record
-// CRC, and is valid until Release.
-func (r *Records) Each(f func(record []byte) bool) { r.r.Each(f) }
-
-// AppendTo appends the records without their record CRC to dst, as a pull response carries them. If the
-// device cannot read a record, it appends those before it, and Err says why.
-func (r *Records) AppendTo(dst []byte) []byte { return r.r.AppendTo(dst) }
-
-// Release unmaps the files as necessary. The records must not be used afterwards.
-func (r *Records) Release() { r.r.Release() }
+type Records = commitlog.Records
 
 // A Limit bounds the result of one Read. The first record is returned whatever its size. Zero or less
 // means one message, and no bound on bytes.
@@ -97,13 +77,13 @@ const (
 // fewer if filter rejects large ones by their properties. It never waits for an append. It waits as Queue.Max does
 // only if it can reach the end of q; otherwise the Max of its result may lack the newest messages.
 func (s *Spool) Read(q *Queue, offset int64, limit Limit, filter Filter, into *Records) ReadResult {
-	r := s.queues.Read(q.inner(), offset, consumequeue.Limit(limit), filter, &into.r)
+	r := s.queues.Read(q, offset, consumequeue.Limit(limit), filter, into)
 	return ReadResult{Status: ReadStatus(r.Status), Next: r.Next, Min: r.Min, Max: r.Max, Err: r.Err}
 }
 
 // ReadAt adds the committed record that begins at a log offset to into, which must be empty. The caller must call into.Release.
 func (s *Spool) ReadAt(physicalOffset int64, into *Records) (err error) {
-	return s.log.Reader.ReadAt(physicalOffset, &into.r)
+	return s.log.Reader.ReadAt(physicalOffset, into)
 }
 
 // An Entry is a queue's reference to one message.
@@ -121,7 +101,7 @@ func (s *Spool) Entries(q *Queue, from int64, count int) ([]Entry, error) {
 	}
 	var entries []Entry
 	from = max(from, q.Min())
-	err := s.queues.EachEntry(q.inner(), from, from+min(q.inner().MaxFor(from, int64(count))-from, int64(count)), func(e consumequeue.Entry) {
+	err := s.queues.EachEntry(q, from, from+min(q.MaxFor(from, int64(count))-from, int64(count)), func(e consumequeue.Entry) {
 		entries = append(entries, Entry(e))
 	})
 	if errors.Is(err, fs.ErrNotExist) { // retention deleted them just now
@@ -133,7 +113,7 @@ func (s *Spool) Entries(q *Queue, from int64, count int) ([]Entry, error) {
 // Measure returns the bytes of the records at [from, to) of q, including hidden ones, and the log offset
 // of the first. It reads 20 bytes of the queue for each message, and nothing of the log.
 func (s *Spool) Measure(q *Queue, from, to int64) (bytes, first int64, err error) {
-	return s.queues.Measure(q.inner(), from, to)
+	return s.queues.Measure(q, from, to)
 }
 
 // OffsetByTime searches q by store time in ms since 1970. Without upper it returns the first offset
@@ -149,7 +129,7 @@ func (s *Spool) SearchByTime(q *Queue, ms int64, upper bool) (int64, error) {
 	if q == nil {
 		return 0, nil
 	}
-	return s.queues.OffsetByTime(q.inner(), ms, upper)
+	return s.queues.OffsetByTime(q, ms, upper)
 }
 
 // EarliestStoreTime returns the store time of q's first readable message in ms since 1970, or -1.
@@ -157,7 +137,7 @@ func (s *Spool) EarliestStoreTime(q *Queue) int64 {
 	if q == nil {
 		return -1
 	}
-	return s.queues.FirstStoreTime(q.inner(), 0, math.MaxInt64)
+	return s.queues.FirstStoreTime(q, 0, math.MaxInt64)
 }
 
 // StoreTime returns the store time of the message at an offset of q in ms since 1970, or -1.
@@ -165,5 +145,5 @@ func (s *Spool) StoreTime(q *Queue, at int64) int64 {
 	if q == nil {
 		return -1
 	}
-	return s.queues.FirstStoreTime(q.inner(), at, at+1)
+	return s.queues.FirstStoreTime(q, at, at+1)
 }

@@ -97,7 +97,7 @@ func (s *Spool) Stats() Stats {
 		st.DiskFree, st.DiskTotal = free, total
 	}
 	for _, q := range s.queues.All() {
-		if q.DispatchedMax() > 0 || q.Target().Tail().Bytes > 0 {
+		if q.DispatchedMax() > 0 || q.Tail().Bytes > 0 {
 			st.Queues++
 		}
 	}

@@ -122,7 +122,7 @@ func (r *Reset) resetOnBroker(group string, targets map[string]map[int32]int64) 
 	}
 	for topic, queues := range targets {
 		for id := range queues {
-			r.spool.Queue(topic, id).Call()
+			r.spool.Queue(topic, id).Wake()
 		}
 	}
 	return nil

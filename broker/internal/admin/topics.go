@@ -49,7 +49,7 @@ func configOf(h *protocol.CreateTopicRequest) (protocol.TopicConfig, error) {
 // wakeLongPolls wakes the long polls of a topic's first queue, so that they notice a changed number of queues.
 func (t *Topics) wakeLongPolls(topic string) {
 	if queue := t.deleter.spool.LookupQueue([]byte(topic), 0); queue != nil {
-		queue.Call()
+		queue.Wake()
 	}
 }
 
@@ -144,7 +144,7 @@ func (t *Topics) UpdateStatic(ctx context.Context, _ *remoting.Conn, req *protoc
 	t.log.Info("static topic updated", "topic", h.Topic, "epoch", detail.Epoch, "force", h.Force)
 	for id := range h.ReadQueueNums { // long polls may wait for a queue that has moved
 		if queue := t.deleter.spool.LookupQueue([]byte(h.Topic), id); queue != nil {
-			queue.Call()
+			queue.Wake()
 		}
 	}
 	// The next step of a move stops the old leader, so the route must name the new one by then.

@@ -119,7 +119,8 @@ func (b *Batch) Offsets(i int) (physical, queue int64) {
 // End returns the log offset after the last stored message, or 0 if none was stored.
 func (b *Batch) End() int64 { return b.end }
 
-// BeginGroup makes the messages added until EndGroup one group. Groups do not nest.
+// BeginGroup starts a group: the messages added until EndGroup are stored next to each other in one
+// segment, all of them or none. Groups do not nest.
 func (b *Batch) BeginGroup() { b.open = openGroup{true, len(b.entries), len(b.buf)} }
 
 // EndGroup completes the group and returns the index of its first message. If err is not nil, or the

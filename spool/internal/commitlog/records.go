@@ -55,7 +55,8 @@ func (r *Records) Scratch(n int) []byte {
 	return r.scratch[:n]
 }
 
-// Each calls f with each record as stored, until f returns false.
+// Each calls f with each record until f returns false. A record is as stored, including its record
+// CRC, and is valid until Release.
 func (r *Records) Each(f func(record []byte) bool) {
 	r.err = nil
 	defer segment.PanicOnFault()()
@@ -67,7 +68,8 @@ func (r *Records) Each(f func(record []byte) bool) {
 	}
 }
 
-// AppendTo appends the records, without their record CRC, to dst. It stops before a record that the device cannot read.
+// AppendTo appends the records without their record CRC to dst, as a pull response carries them. If the
+// device cannot read a record, it appends those before it, and Err says why.
 func (r *Records) AppendTo(dst []byte) (out []byte) {
 	r.err = nil
 	defer func() {
@@ -84,7 +86,7 @@ func (r *Records) AppendTo(dst []byte) (out []byte) {
 	return out
 }
 
-// Release unpins the files and empties r.
+// Release unpins the files and empties r. The records must not be used afterwards.
 func (r *Records) Release() {
 	r.unpin()
 	clear(r.records)

@@ -45,20 +45,32 @@ func (b *Barrier) endPass() {
 	}
 }
 
-// CommittedMax is DispatchedMax including all committed messages that Append has stored, within the time limit of CatchUp.
-func (q *Queue) CommittedMax() int64 {
+// Max returns the offset after the newest readable message. A message is readable once WaitDurable has returned nil
+// for it: Max, and every read that reaches the queue's end, waits for its dispatch. If that takes a second, as on a
+// full or stalled disk, they see only the dispatched messages, without waiting again, until dispatch has caught up.
+//
+// The caller must not hold Store.mu. The spool's own background work uses DispatchedMax.
+func (q *Queue) Max() int64 {
 	if s := q.topic.store; s.Dispatched() < s.log.Committed() && q.mayGrow() {
 		s.Barrier.CatchUp()
 	}
 	return q.DispatchedMax()
 }
 
-// MaxFor returns DispatchedMax if count messages from an offset on are dispatched, and otherwise CommittedMax.
+// MaxFor returns DispatchedMax if count messages from an offset on are dispatched, and otherwise Max.
 func (q *Queue) MaxFor(offset, count int64) int64 {
 	if end := q.DispatchedMax(); offset <= end-count {
 		return end
 	}
-	return q.CommittedMax()
+	return q.Max()
+}
+
+// Clamp returns min(offset, q.Max()). It waits only if offset is beyond DispatchedMax.
+func (q *Queue) Clamp(offset int64) int64 {
+	if offset <= q.DispatchedMax() {
+		return offset
+	}
+	return min(offset, q.Max())
 }
 
 // mayGrow reports whether appended messages may be waiting for dispatch. A light queue has no tail that would tell.

@@ -15,6 +15,7 @@ import (
 )
 
 // A Cursor is a durable read position in a queue. Its methods may be called concurrently.
+// Package spool exports them all.
 type Cursor struct {
 	name  string
 	queue *Queue
@@ -42,15 +43,18 @@ func (c *Cursor) Offset() int64 { return c.offset.Load() }
 // Durable returns the lowest offset that a restart could begin with.
 func (c *Cursor) Durable() int64 { return c.durable.Load() }
 
-// Since returns the log offset of the topic's last deletion before the cursor was created.
-func (c *Cursor) Since() int64 { return c.since }
+// Life distinguishes the incarnations of a topic, also across restarts. Cursors created after a deletion
+// have a greater number than earlier ones, as long as the log reaches back to the deletion.
+func (c *Cursor) Life() int64 { return c.since }
 
 func (c *Cursor) set() *CursorSet { return &c.queue.topic.store.cursors }
 
-// Advance moves the cursor forward to an offset. The move becomes durable with the next save.
+// Advance moves the cursor forward to an offset, never back. The move is durable within
+// Options.CursorInterval, and when Spool.Run has returned.
 func (c *Cursor) Advance(to int64) { c.advance(to, false) }
 
-// AdvanceLazily is Advance, but with Options.LazyCursors the move alone causes no save before lazyInterval.
+// AdvanceLazily is Advance for messages that do no harm if a crash has them read again. With
+// Options.LazyCursors, the move alone causes no save before lazyInterval.
 func (c *Cursor) AdvanceLazily(to int64) { c.advance(to, c.set().store.o.LazyCursors) }
 
 func (c *Cursor) advance(to int64, lazily bool) {

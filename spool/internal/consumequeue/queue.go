@@ -10,6 +10,7 @@ import (
 )
 
 // A Queue is one queue of a topic. Its offsets count messages from 0. Its methods may be called concurrently.
+// Package spool exports them all, so none may bypass the store's locks or hand out its state.
 type Queue struct {
 	target commitlog.Target
 	topic  *topic
@@ -34,8 +35,8 @@ func (q *Queue) Topic() string { return q.topic.name }
 // ID returns the queue's number within its topic.
 func (q *Queue) ID() int32 { return q.id }
 
-// Target returns the queue's append position.
-func (q *Queue) Target() *commitlog.Target { return &q.target }
+// TargetOf returns the append position of q. It is not a method, so that only the spool's packages can move it.
+func TargetOf(q *Queue) *commitlog.Target { return &q.target }
 
 // QueueOf returns the queue whose append position t is.
 func QueueOf(t *commitlog.Target) *Queue { return t.Queue().(*Queue) }
@@ -48,16 +49,25 @@ func (q *Queue) Min() int64 {
 	return q.min.Load()
 }
 
-// StoredMin is Min including the messages that Hide has hidden.
+// StoredMin is Min including hidden messages, so that only a deletion raises it.
 func (q *Queue) StoredMin() int64 { return q.min.Load() }
 
-// DispatchedMax returns the offset after the newest dispatched message. Readers use MaxFor.
+// DispatchedMax returns the offset after the newest dispatched message. Unlike Max it never waits, so on a busy queue
+// it may lack acknowledged messages. It is for sends, watchers of a queue, and loops over all queues; see Spool.CatchUp.
 func (q *Queue) DispatchedMax() int64 { return q.max.Load() }
+
+// MarkedEnd returns the offset after the newest message in a batch that Spool.MarkBatches has matched.
+// It may be beyond DispatchedMax.
+func (q *Queue) MarkedEnd() int64 { return q.target.MarkedEnd.Load() }
+
+// Tail returns the queue's end without waiting for a running append.
+func (q *Queue) Tail() commitlog.Tail { return q.target.Tail() }
 
 // Deletions returns how often the topic has been deleted since Open.
 func (q *Queue) Deletions() int64 { return q.topic.deletions.Load() }
 
-// ShowFrom is Hide, and also makes the hidden messages from the offset on readable again.
+// ShowFrom hides the messages before an offset until the next Open, and shows the later ones that were hidden. It moves
+// no cursor, and one that stays before the offset retains its messages.
 func (q *Queue) ShowFrom(offset int64) {
 	if q.floor.Swap(offset) != offset {
 		q.Wake()
@@ -74,6 +84,14 @@ func (q *Queue) Hide(before int64) {
 	}
 }
 
+// GiveUp advances all cursors to an offset, and hides the messages before it until the next Open.
+func (q *Queue) GiveUp(before int64) {
+	for _, c := range q.Cursors() {
+		c.Advance(before)
+	}
+	q.Hide(before)
+}
+
 // next returns the offset of the next entry to dispatch. The caller holds Store.mu.
 func (q *Queue) next() int64 { return q.max.Load() + int64(len(q.pending)/EntrySize) }
 
@@ -84,7 +102,7 @@ func (q *Queue) setBounds(from, to int64) {
 	q.topic.store.readAhead.invalidate()
 }
 
-// Wait returns nil once Max is above offset or the topic has been deleted, or else ctx's error.
+// Wait returns nil once DispatchedMax is above offset or the topic has been deleted, or else ctx's error.
 func (q *Queue) Wait(ctx context.Context, offset int64) error {
 	for q.DispatchedMax() <= offset {
 		q.mu.Lock()
@@ -145,11 +163,11 @@ type Watch struct {
 	next, prev *Watch
 }
 
-// Postpone implements spool.Watch.Postpone.
+// Postpone makes w go on waiting, without a call of Grown, whenever postpone returns true. Call it before w first waits.
 func (w *Watch) Postpone(postpone func() bool) { w.postpone = postpone }
 
-// Watch makes w wait until there is a message at offset or the topic is deleted. If that is already
-// so, it returns false and w does not wait.
+// Watch makes w wait until there is a message at offset, which is the Next of a Read, or the topic is
+// deleted. If that is already so, it returns false and w does not wait.
 func (q *Queue) Watch(offset int64, w *Watch) bool {
 	q.mu.Lock()
 	w.waiting, w.next, w.prev = true, q.watches, nil

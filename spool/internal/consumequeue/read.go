@@ -63,7 +63,7 @@ func (s *Store) Read(q *Queue, offset int64, limit Limit, filter Filter, into *c
 		return ReadResult{Status: NoMatchedLogicQueue}
 	}
 	limit.Messages = max(limit.Messages, 1)
-	end := q.CommittedMax() // also far from the end, because a caller may stop at the Max of its first result
+	end := q.Max() // also far from the end, because a caller may stop at the Max of its first result
 	result := ReadResult{Min: min(q.Min(), end), Max: end}
 	switch {
 	case result.Max == 0:

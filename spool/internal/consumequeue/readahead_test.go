@@ -23,7 +23,7 @@ func TestReadAheadReturnsTheStoredEntries(t *testing.T) {
 				_, err := f.DeleteTopic("A", func() bool { return false })
 				must(t, err)
 			case n < 30 || q.DispatchedMax() == 0:
-				f.base.Append(t, q.Target(), &message.Message{Body: []byte("x")})
+				f.base.Append(t, TargetOf(q), &message.Message{Body: []byte("x")})
 				must(t, f.DispatchAll())
 			case n < 40:
 				must(t, f.rewriteEntry(q, rng.Int64N(q.DispatchedMax()), Entry{LogOffset: f.log.End() - 1, Size: int32(step)}))

@@ -56,7 +56,7 @@ func (f *fixture) checkpoint() {
 // put appends and dispatches messages of about 1 KiB whose bodies start with the given texts.
 func (f *fixture) put(q *Queue, texts ...string) {
 	for _, text := range texts {
-		f.base.Append(f.t, q.Target(), &message.Message{Body: fmt.Appendf(nil, "%-900s", text)})
+		f.base.Append(f.t, TargetOf(q), &message.Message{Body: fmt.Appendf(nil, "%-900s", text)})
 	}
 	must(f.t, f.DispatchAll())
 }
@@ -133,7 +133,7 @@ func TestEntryIsRepairedAfterADeletion(t *testing.T) {
 func TestQueueStartsAfterItsDamagedFirstRecord(t *testing.T) {
 	eachLayout(t, func(t *testing.T, f *fixture) {
 		q := f.Queue("A", 0)
-		f.base.Append(t, q.Target(), &message.Message{Body: []byte("a")})
+		f.base.Append(t, TargetOf(q), &message.Message{Body: []byte("a")})
 		_, err := f.log.Segments().Last().WriteAt([]byte("damage"), 0)
 		must(t, err)
 		f.log.ForgetSummaries()

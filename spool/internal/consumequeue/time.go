@@ -13,7 +13,7 @@ import (
 // With an error it returns Min, which skips no message.
 func (s *Store) OffsetByTime(q *Queue, ms int64, upper bool) (int64, error) {
 	for {
-		hi := q.CommittedMax()
+		hi := q.Max()
 		lo := q.Min()
 		at, _, err := s.searchSpan(q, record.Span{From: s.log.Begin(), To: s.log.ClockStepAt()}, lo, max(lo, hi), ms, upper)
 		if err == nil {

@@ -33,7 +33,7 @@ func TestFind(t *testing.T) {
 				m.SetProperty(message.PropertyUniqueKey, fmt.Sprint("U", i))
 				m.SetProperty(message.PropertyKeys, fmt.Sprint("k", i%50, strings.Repeat(" more", i%3)))
 				m.SetProperty(message.PropertyTags, fmt.Sprint("t", i/100))
-				base.Append(t, queues.Queue("T", 0).Target(), &m)
+				base.Append(t, consumequeue.TargetOf(queues.Queue("T", 0)), &m)
 			}
 			if fromLog {
 				base.Log.ForgetSummaries()

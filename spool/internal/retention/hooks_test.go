@@ -57,7 +57,7 @@ func (f *fixture) CatchUp() error {
 func (f *fixture) put(topic string, r commitlog.Reserve) error {
 	var b commitlog.Batch
 	b.SetReserve(r)
-	_, err := b.Add(f.queues.Queue(topic, 0).Target(), &message.Message{Body: make([]byte, logtest.SegmentBytes/4-200)})
+	_, err := b.Add(consumequeue.TargetOf(f.queues.Queue(topic, 0)), &message.Message{Body: make([]byte, logtest.SegmentBytes/4-200)})
 	return errors.Join(err, f.log.Append(&b))
 }
 
