@@ -162,3 +162,5 @@ type readOnlyFile struct {
 
 func (f readOnlyFile) WriteAt([]byte, int64) (int, error) { return 0, denied("write", f.name) }
 func (f readOnlyFile) Truncate(int64) error               { return denied("truncate", f.name) }
+func (f readOnlyFile) FillZeros(int64, int64) error       { return denied("write", f.name) }
+func (f readOnlyFile) PunchHole(int64, int64) error       { return denied("write", f.name) }

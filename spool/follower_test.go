@@ -118,10 +118,7 @@ func canPunchHoles(t *testing.T, o Options) bool {
 	f, err := o.FS.Create(filepath.Join(t.TempDir(), "probe"))
 	must(t, err)
 	defer func() { must(t, f.Close()) }()
-	puncher, ok := f.(interface {
-		PunchHole(offset, size int64) error
-	})
-	return ok && puncher.PunchHole(0, 4096) == nil
+	return f.PunchHole(0, 4096) == nil
 }
 
 func TestFollowerContinuesWhenSpaceReturns(t *testing.T) {

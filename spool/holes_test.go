@@ -2,6 +2,7 @@ package spool_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -63,6 +64,8 @@ func (f sparseFile) StorageEnd(from int64) (int64, error) {
 	data, err := os.ReadFile(f.path)
 	return max(from, int64(len(bytes.TrimRight(data, "\x00")))), err
 }
+
+func (sparseFile) PunchHole(int64, int64) error { return errors.ErrUnsupported }
 
 func TestPowerCutAroundHolesLosesNothing(t *testing.T) {
 	fixture.Slow(t)

@@ -233,17 +233,9 @@ func (s *Store) release(q *Queue, n int) {
 // free lists a chunk that nobody uses any more, and gives what is behind it back to the
 // disk when there are enough of them.
 func (s *Store) free(chunk int) {
-	if len(s.space.solid) >= 2*reserveChunks {
-		if f, ok := s.units.(holePuncher); ok && f.PunchHole(int64(chunk)*chunkBytes, chunkBytes) == nil {
-			s.space.hollow = append(s.space.hollow, chunk)
-			return
-		}
+	if len(s.space.solid) >= 2*reserveChunks && s.units.PunchHole(int64(chunk)*chunkBytes, chunkBytes) == nil {
+		s.space.hollow = append(s.space.hollow, chunk)
+		return
 	}
 	s.space.solid = append(s.space.solid, chunk)
-}
-
-// A holePuncher is a File that can give the storage of a range back to the disk; the
-// range then reads as zeros.
-type holePuncher interface {
-	PunchHole(offset, size int64) error
 }

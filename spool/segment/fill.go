@@ -98,14 +98,6 @@ func (f *filler) end(ok bool) {
 	f.ended.Broadcast()
 }
 
-// A zeroFiller is a File that can make blocks of zeros durable past the page
-// cache, which spares the copying. It reports errors.ErrUnsupported where the
-// file system cannot. While it runs, other writes to the file may have to wait
-// for the device.
-type zeroFiller interface {
-	FillZeros(offset, size int64) error
-}
-
 // FillStep fills the next part of the segment with zeros, at most window bytes
 // ahead of the writer, and syncs it. It reports whether it did anything. One
 // goroutine calls it.
@@ -131,12 +123,8 @@ func (s *Segment) FillIdleStep(window int64) (bool, error) {
 func (s *Segment) fillDirect(window int64) (bool, error) {
 	s.fileMu.RLock()
 	defer s.fileMu.RUnlock()
-	direct, ok := s.file.(zeroFiller)
-	if s.file != nil && !ok {
-		return false, errors.ErrUnsupported
-	}
 	return s.fillLocked(window, fillIdleChunk, func(from, to int64) error {
-		return direct.FillZeros(from, to-from)
+		return s.file.FillZeros(from, to-from)
 	})
 }
 

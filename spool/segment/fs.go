@@ -36,6 +36,19 @@ type File interface {
 	// file must not shrink while mapped. Closing the file keeps the mapping.
 	Map(size int64) ([]byte, error)
 	Close() error
+
+	// The methods below fail with errors.ErrUnsupported if the file cannot do it, and the caller
+	// then does without. A wrapper that observes writes must observe or reject FillZeros and PunchHole.
+
+	// Stat describes the open file, whatever its name leads to by now.
+	Stat() (fs.FileInfo, error)
+	// FillZeros writes zeros past the page cache, which spares the copying. offset and size must be
+	// multiples of the page size. Other writes to the file may have to wait for the device meanwhile.
+	FillZeros(offset, size int64) error
+	// StorageEnd returns the position, at or after from, from which the file has only zeros that take no storage.
+	StorageEnd(from int64) (int64, error)
+	// PunchHole frees the storage of a range, which then reads as zeros. The length stays.
+	PunchHole(offset, size int64) error
 }
 
 // An FS is every call the storage engine makes on a file system. Tests pass

@@ -3,12 +3,17 @@
 package segment
 
 import (
+	"errors"
 	"os"
 
 	"golang.org/x/sys/unix"
 )
 
 func syncData(f *os.File) error { return f.Sync() }
+
+func (osFile) FillZeros(int64, int64) error    { return errors.ErrUnsupported }
+func (osFile) StorageEnd(int64) (int64, error) { return 0, errors.ErrUnsupported }
+func (osFile) PunchHole(int64, int64) error    { return errors.ErrUnsupported }
 
 func lockFile(f *os.File) error {
 	return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)

@@ -118,10 +118,10 @@ func (s *Segment) ReadAt(p []byte, offset int64) (int, error) {
 func (s *Segment) Stat() (fs.FileInfo, error) {
 	s.fileMu.RLock()
 	defer s.fileMu.RUnlock()
-	if f, ok := s.file.(interface{ Stat() (fs.FileInfo, error) }); ok {
-		return f.Stat()
+	if s.file == nil {
+		return nil, fs.ErrClosed
 	}
-	return nil, errors.ErrUnsupported
+	return s.file.Stat()
 }
 
 // Sync makes the segment's bytes durable. Once it, or the sync of a fill step,
@@ -210,12 +210,12 @@ func (s *Segment) Reopen() error {
 func (s *Segment) StorageEnd(from int64) int64 {
 	s.fileMu.RLock()
 	defer s.fileMu.RUnlock()
-	if f, ok := s.file.(interface {
-		StorageEnd(from int64) (int64, error)
-	}); ok {
-		if end, err := f.StorageEnd(from - s.base); err == nil {
-			return s.base + min(end, s.seq.size)
-		}
+	if s.file == nil {
+		return s.End()
 	}
-	return s.End()
+	end, err := s.file.StorageEnd(from - s.base)
+	if err != nil {
+		return s.End()
+	}
+	return s.base + min(end, s.seq.size)
 }

@@ -111,10 +111,7 @@ func (s *Segment) FreeRest(end int64) (short bool) {
 	s.fileMu.RLock()
 	defer s.fileMu.RUnlock()
 	s.fill.reserve(used, s.seq.size, s.seq.size) // ends the filling
-	f, ok := s.file.(interface {
-		PunchHole(offset, size int64) error
-	})
-	if ok && s.Allocated() > used && f.PunchHole(used, s.seq.size-used) == nil {
+	if s.file != nil && s.Allocated() > used && s.file.PunchHole(used, s.seq.size-used) == nil {
 		s.allocated.Store(used)
 	}
 	return true

@@ -2,6 +2,7 @@ package memfs
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"io/fs"
 
@@ -135,6 +136,11 @@ func (f *file) Map(size int64) (mapping []byte, err error) {
 	})
 	return mapping, err
 }
+
+func (*file) Stat() (fs.FileInfo, error)      { return nil, errors.ErrUnsupported }
+func (*file) FillZeros(int64, int64) error    { return errors.ErrUnsupported }
+func (*file) StorageEnd(int64) (int64, error) { return 0, errors.ErrUnsupported }
+func (*file) PunchHole(int64, int64) error    { return errors.ErrUnsupported }
 
 func (f *file) Close() error {
 	return f.do(read, func() error { f.closed = true; return nil })

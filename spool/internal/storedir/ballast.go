@@ -75,12 +75,9 @@ func WriteZeros(f segment.File, from, to int64) error {
 
 // StorageEnd returns the position in [from, to] after which f has no allocated blocks, or to if that is unknown.
 func StorageEnd(f segment.File, from, to int64) int64 {
-	if sparse, ok := f.(interface {
-		StorageEnd(from int64) (int64, error)
-	}); ok {
-		if end, err := sparse.StorageEnd(from); err == nil {
-			return min(to, end)
-		}
+	end, err := f.StorageEnd(from)
+	if err != nil {
+		return to
 	}
-	return to
+	return min(to, end)
 }

@@ -1,8 +1,6 @@
 package storedir
 
 import (
-	"errors"
-	"io/fs"
 	"sync/atomic"
 
 	"github.com/sluicemq/sluice/spool/segment"
@@ -42,44 +40,11 @@ func (f countedFile) WriteAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// FillZeros counts as writing, where the file can do it at all.
+// FillZeros counts as writing.
 func (f countedFile) FillZeros(offset, size int64) error {
-	direct, ok := f.File.(interface {
-		FillZeros(offset, size int64) error
-	})
-	if !ok {
-		return errors.ErrUnsupported
-	}
-	err := direct.FillZeros(offset, size)
+	err := f.File.FillZeros(offset, size)
 	if err == nil {
 		f.written.Add(size)
 	}
 	return err
-}
-
-// Stat describes the open file, if it is one of the operating system.
-func (f countedFile) Stat() (fs.FileInfo, error) {
-	if file, ok := f.File.(interface{ Stat() (fs.FileInfo, error) }); ok {
-		return file.Stat()
-	}
-	return nil, errors.ErrUnsupported
-}
-
-// StorageEnd and PunchHole are there for files that can do it.
-func (f countedFile) StorageEnd(from int64) (int64, error) {
-	if file, ok := f.File.(interface {
-		StorageEnd(from int64) (int64, error)
-	}); ok {
-		return file.StorageEnd(from)
-	}
-	return 0, errors.ErrUnsupported
-}
-
-func (f countedFile) PunchHole(offset, size int64) error {
-	if file, ok := f.File.(interface {
-		PunchHole(offset, size int64) error
-	}); ok {
-		return file.PunchHole(offset, size)
-	}
-	return errors.ErrUnsupported
 }

@@ -1,6 +1,10 @@
 package testfs
 
-import "github.com/sluicemq/sluice/spool/segment"
+import (
+	"errors"
+
+	"github.com/sluicemq/sluice/spool/segment"
+)
 
 // Dense returns fsys as a file system without sparse files: each new file reports all its bytes as allocated.
 func Dense(fsys segment.FS) segment.FS { return denseFS{fsys} }
@@ -18,3 +22,7 @@ func (d denseFS) Create(name string) (segment.File, error) {
 }
 
 func (f denseFile) Allocated() (int64, error) { return f.Size() }
+
+func (denseFile) FillZeros(int64, int64) error    { return errors.ErrUnsupported }
+func (denseFile) StorageEnd(int64) (int64, error) { return 0, errors.ErrUnsupported }
+func (denseFile) PunchHole(int64, int64) error    { return errors.ErrUnsupported }

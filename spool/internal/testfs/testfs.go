@@ -3,7 +3,6 @@ package testfs
 
 import (
 	"errors"
-	"io/fs"
 
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -42,30 +41,5 @@ func (f unsyncedFile) Sync() error {
 	return err
 }
 
-// Stat describes the open file, as the real one does.
-func (f unsyncedFile) Stat() (fs.FileInfo, error) {
-	if file, ok := f.File.(interface{ Stat() (fs.FileInfo, error) }); ok {
-		return file.Stat()
-	}
-	return nil, errors.ErrUnsupported
-}
-
-// sparseFile has the optional methods that files offer on Linux.
-type sparseFile interface {
-	StorageEnd(from int64) (int64, error)
-	PunchHole(offset, size int64) error
-}
-
-func (f unsyncedFile) StorageEnd(from int64) (int64, error) {
-	if sparse, ok := f.File.(sparseFile); ok {
-		return sparse.StorageEnd(from)
-	}
-	return 0, errors.ErrUnsupported
-}
-
-func (f unsyncedFile) PunchHole(offset, size int64) error {
-	if sparse, ok := f.File.(sparseFile); ok {
-		return sparse.PunchHole(offset, size)
-	}
-	return errors.ErrUnsupported
-}
+// FillZeros is rejected, because it would wait for the device.
+func (unsyncedFile) FillZeros(int64, int64) error { return errors.ErrUnsupported }

@@ -2,6 +2,7 @@ package faultfs
 
 import (
 	"errors"
+	"io/fs"
 	"math/rand/v2"
 
 	"github.com/sluicemq/sluice/spool/segment"
@@ -60,28 +61,28 @@ func (h *handle) Truncate(size int64) error {
 
 // PunchHole fails with errors.ErrUnsupported if the real file cannot do it.
 func (h *handle) PunchHole(offset, size int64) error {
-	file, ok := h.File.(interface {
-		PunchHole(offset, size int64) error
-	})
-	if !ok {
-		return errors.ErrUnsupported
-	}
 	if ft := h.fs.before(Op{Kind: PunchHole, Name: h.name, Off: offset, Len: int(size)}); ft != nil {
 		return ft.Err
 	}
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
 	// A hole past the end changes nothing. The model must not hear of one that the real file rejects.
-	if err := file.PunchHole(pastAnyEnd, 1); err != nil {
+	if err := h.File.PunchHole(pastAnyEnd, 1); err != nil {
 		return err
 	}
 	if err := h.data.PunchHole(h.File, offset, size); err != nil {
 		return err
 	}
-	return file.PunchHole(offset, size)
+	return h.File.PunchHole(offset, size)
 }
 
 const pastAnyEnd = 1 << 36
+
+// These would reach the real file without the hook and the model.
+
+func (*handle) Stat() (fs.FileInfo, error)      { return nil, errors.ErrUnsupported }
+func (*handle) FillZeros(int64, int64) error    { return errors.ErrUnsupported }
+func (*handle) StorageEnd(int64) (int64, error) { return 0, errors.ErrUnsupported }
 
 func (h *handle) Map(size int64) ([]byte, error) {
 	if ft := h.fs.before(Op{Kind: Map, Name: h.name}); ft != nil {

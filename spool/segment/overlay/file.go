@@ -314,6 +314,13 @@ func (f *file) mapBaseLocked(m []byte) error {
 	return nil
 }
 
+// These methods of segment.File concern the disk, which the overlay hides.
+
+func (*file) Stat() (fs.FileInfo, error)      { return nil, errors.ErrUnsupported }
+func (*file) FillZeros(int64, int64) error    { return errors.ErrUnsupported }
+func (*file) StorageEnd(int64) (int64, error) { return 0, errors.ErrUnsupported }
+func (*file) PunchHole(int64, int64) error    { return errors.ErrUnsupported }
+
 // Close implements segment.File.
 func (f *file) Close() error {
 	if f.real == nil {

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/sluicemq/sluice/spool/segment"
@@ -77,6 +78,11 @@ func (f *file) Truncate(size int64) error {
 	}
 	return err
 }
+
+// FillZeros and PunchHole are rejected, because slaves have no such operations.
+
+func (*file) FillZeros(int64, int64) error { return errors.ErrUnsupported }
+func (*file) PunchHole(int64, int64) error { return errors.ErrUnsupported }
 
 // Sync records the sync first, so that master and slaves perform it in parallel.
 func (f *file) Sync() error {
