@@ -212,7 +212,7 @@ func TestRecordsAfterATruncationAreYoung(t *testing.T) {
 			if full {
 				s.failClockWrites()
 			}
-			truncated, err := OpenTruncated(s.options, 0)
+			truncated, err := openTruncated(s.options, 0)
 			must(s.t, err)
 			s.Spool = truncated
 			s.fill()

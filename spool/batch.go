@@ -53,21 +53,3 @@ func (b *Batch) AddLight(q *Queue, m *message.Message, also []*Queue) (int, erro
 	}
 	return b.Batch.AddLight(consumequeue.TargetOf(q), m, targets)
 }
-
-// AddGroup adds messages for one queue as a group, and returns the index of the first.
-func (b *Batch) AddGroup(q *Queue, ms []message.Message) (first int, err error) {
-	b.BeginGroup()
-	for i := 0; i < len(ms) && err == nil; i++ {
-		_, err = b.Add(q, &ms[i])
-	}
-	return b.EndGroup(err)
-}
-
-// AddPair adds two messages for any queues as a group, and returns the index of the first.
-func (b *Batch) AddPair(q1 *Queue, m1 *message.Message, q2 *Queue, m2 *message.Message) (first int, err error) {
-	b.BeginGroup()
-	if _, err = b.Add(q1, m1); err == nil {
-		_, err = b.Add(q2, m2)
-	}
-	return b.EndGroup(err)
-}

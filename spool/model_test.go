@@ -107,7 +107,7 @@ func (m *model) append(t *testing.T, s *Spool, rng *rand.Rand, topics []string, 
 			ms = append(ms, *msg(body))
 			m.queues[key] = append(m.queues[key], body)
 		}
-		first, err := b.AddGroup(q, ms)
+		first, err := addGroup(&b, q, ms)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -161,4 +161,13 @@ func (m *model) compareAll(t *testing.T, s *Spool) {
 			t.Errorf("cursor in %.20s queue %d is at %d, want %d", c.Topic, c.QueueID, c.Offset, want)
 		}
 	}
+}
+
+// addGroup adds messages for one queue as a group, and returns the index of the first.
+func addGroup(b *Batch, q *Queue, ms []message.Message) (first int, err error) {
+	b.BeginGroup()
+	for i := 0; i < len(ms) && err == nil; i++ {
+		_, err = b.Add(q, &ms[i])
+	}
+	return b.EndGroup(err)
 }

@@ -178,22 +178,13 @@ func (s *Spool) allowPlainRecords() error {
 	return nil
 }
 
-// OpenTruncated is Open, and removes all records at and after a log offset, committed or not. It copies
-// them into the quarantine first. Queues, cursors and the key index end at the new end; deleted topics
-// stay deleted. If offset is not a record boundary of the log, the error wraps ErrNoBoundary and
-// nothing is removed.
+// reopenTruncated returns s if its log ends at offset. Otherwise it closes s and opens the spool without the
+// records at and after offset, committed or not, which it copies into the quarantine first. Queues, cursors and
+// the key index end at the new end; deleted topics stay deleted. If offset is not a record boundary of the log,
+// the error wraps ErrNoBoundary and nothing is removed.
 //
 // After a power cut, the next Open finds either the whole log or the truncated one. Once it has found
 // the truncated one, the removed records never return.
-func OpenTruncated(o Options, offset int64) (*Spool, error) {
-	s, err := Open(o)
-	if err != nil {
-		return nil, err
-	}
-	return s.reopenTruncated(o, offset)
-}
-
-// reopenTruncated returns s if its log ends at offset. Otherwise it closes s and opens the truncated spool.
 func (s *Spool) reopenTruncated(o Options, offset int64) (_ *Spool, err error) {
 	if offset == s.log.End() {
 		return s, nil

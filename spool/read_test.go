@@ -325,7 +325,7 @@ func TestPropertiesLimit(t *testing.T) {
 		if _, err := b.Add(q, m); err == nil {
 			t.Errorf("%d bytes of properties accepted", n)
 		}
-		if _, err := b.AddGroup(q, []message.Message{*msg("a"), *m, *msg("b")}); err == nil {
+		if _, err := addGroup(&b, q, []message.Message{*msg("a"), *m, *msg("b")}); err == nil {
 			t.Errorf("%d bytes of properties accepted in a group", n)
 		}
 	}

@@ -74,7 +74,7 @@ func (p *pair) open(dir string, role Role, maxEnd int64) *replica {
 	s := mustOpen(p.t, o)
 	if s.log.End() > maxEnd {
 		must(p.t, s.Close())
-		s, err = OpenTruncated(o, maxEnd)
+		s, err = OpenRewound(o, maxEnd, nil, 0)
 		must(p.t, err)
 	}
 	s.dir.HasBallast.Store(true) // saves copying it at each power cut

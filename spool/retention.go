@@ -7,7 +7,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/spool/internal/retention"
-	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // Retention is the part of Options that can change while the spool runs.
@@ -110,11 +109,6 @@ func (s *Spool) WatchDeletions(watcher func(topic string, queue int32, before in
 // the offset from which that is complete: the queue no longer has the earlier ones, or cannot read them.
 func (s *Spool) EachTag(topic string, queue int32, from, to int64, f func(offset, tag int64)) (completeFrom int64) {
 	return s.queues.Deletions.EachTag(topic, queue, from, to, f)
-}
-
-// SaveState saves a file without which a full disk cannot be emptied. It may use the space that is set aside for that.
-func (s *Spool) SaveState(f *segment.StateFile, data []byte) error {
-	return s.UseBallast(func() error { return f.Save(data) })
 }
 
 // UseBallast calls save, and once more with the space that is set aside if the disk is full.

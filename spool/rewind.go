@@ -9,9 +9,10 @@ import (
 // OpenSeeded can make it follow again.
 var ErrNeedsSeed = errors.New("the follower needs a seed")
 
-// OpenRewound opens a Follower whose log ends at end, as OpenTruncated does, and gives it a leader's
-// tombstones; see ExtraTombstones for the arguments. If it has deleted a topic that the leader has not,
-// it rebuilds the queues from the log. After a power cut, a second call completes the work.
+// OpenRewound opens a Follower whose log ends at end, which must be a record boundary, and moves the later
+// records into the quarantine. It gives it a leader's tombstones; see ExtraTombstones for the arguments. If it
+// has deleted a topic that the leader has not, it rebuilds the queues from the log. After a power cut, a second
+// call completes the work.
 //
 // The error wraps ErrNeedsSeed, and nothing has changed, if end is before the log's start, or if a
 // deletion must be undone and the log's beginning is gone, and with it part of that topic's state.

@@ -33,6 +33,15 @@ func newTruncation(t *testing.T, o Options) truncation {
 	return truncation{o: o, offsets: offsets}
 }
 
+// openTruncated is the truncation of OpenRewound in the role that o has, so that a test can append in the same run.
+func openTruncated(o Options, offset int64) (*Spool, error) {
+	s, err := Open(o)
+	if err != nil {
+		return nil, err
+	}
+	return s.reopenTruncated(o, offset)
+}
+
 // onFaultyDisk returns the options of a copy of the store.
 func (c truncation) onFaultyDisk(t *testing.T) (Options, *faultfs.FS) {
 	t.Helper()
@@ -87,7 +96,7 @@ func TestTruncationCutsQueuesCursorsAndIndex(t *testing.T) {
 			last[0].LogOffset + int64(last[0].Size): firstOfSegment, // the blank record
 		} {
 			o, _ := c.onFaultyDisk(t)
-			s, err := OpenTruncated(o, offset)
+			s, err := OpenRewound(o, offset, nil, 0)
 			must(t, err)
 			if s.log.End() != offset || len(globSorted(t, o.Dir, "quarantine", "truncated-*")) == 0 || len(globSorted(t, o.Dir, "spare", "*")) > 0 {
 				t.Errorf("truncated at %d: the log ends at %d, or the tail is not in quarantine, or it is recycled", offset, s.log.End())
@@ -104,8 +113,8 @@ func TestTruncationRejectsOtherOffsets(t *testing.T) {
 		o.SegmentBytes = 16 << 10
 		c := newTruncation(t, o)
 		for _, offset := range []int64{-1, 1, c.offsets[100] + 8, 2*o.SegmentBytes - 1, 1 << 40} {
-			if _, err := OpenTruncated(c.o, offset); !errors.Is(err, ErrNoBoundary) {
-				t.Errorf("OpenTruncated(%d): %v", offset, err)
+			if _, err := OpenRewound(c.o, offset, nil, 0); !errors.Is(err, ErrNoBoundary) {
+				t.Errorf("OpenRewound(%d): %v", offset, err)
 			}
 		}
 		c.check(t, c.o, 300, true)
@@ -117,7 +126,7 @@ func TestTruncationKeepsTopicsDeleted(t *testing.T) {
 	s := mustOpen(t, o)
 	offsets := appendKeyed(t, s, 0, 10)
 	must(t, errors.Join(s.DeleteTopic("keyed"), s.Close()))
-	s, err := OpenTruncated(o, offsets[5])
+	s, err := openTruncated(o, offsets[5])
 	must(t, err)
 	put(t, s, s.Queue("keyed", 0), "new")
 	must(t, s.Close())
@@ -131,7 +140,7 @@ func TestTruncationKeepsTopicsDeleted(t *testing.T) {
 func TestTruncationIsNotRepeated(t *testing.T) {
 	o := testOptions(t, t.TempDir())
 	c := newTruncation(t, o)
-	s, err := OpenTruncated(c.o, c.offsets[100])
+	s, err := openTruncated(c.o, c.offsets[100])
 	must(t, err)
 	appendKeyed(t, s, 100, 150)
 	must(t, errors.Join(s.Flush(t.Context()), s.Close()))
@@ -164,7 +173,7 @@ func truncationFaults(t *testing.T, stride int) {
 			}
 			return nil
 		})
-		s, err := OpenTruncated(o, c.offsets[kept])
+		s, err := openTruncated(o, c.offsets[kept])
 		must(t, err)
 		calls := disk.Ops()
 		disk.SetHook(nil)
@@ -193,7 +202,7 @@ func (c truncation) failCall(t *testing.T, n, kept int) {
 		}
 		return nil
 	})
-	s, err := OpenTruncated(o, c.offsets[kept])
+	s, err := openTruncated(o, c.offsets[kept])
 	if disk.SetHook(nil); err == nil {
 		must(t, s.Close())
 	}

@@ -16,7 +16,7 @@ import (
 // The checks go by the names that the code gives to spools and batches, so they need no type information.
 var (
 	commitCall  = regexp.MustCompile(`\.(AppendPart|WaitDurable|WaitUnlessSuspended|FlushTo)$|(^sp|[sS]pool)\.(Append|Flush)$`)
-	stagingCall = regexp.MustCompile(`\.(AddGroup|AddPair|AddLight|BeginGroup)$|[bB]atch\.Add$`)
+	stagingCall = regexp.MustCompile(`\.(AddLight|BeginGroup)$|[bB]atch\.Add$`)
 )
 
 // TestOneProducePath fails if the broker or the sidecar appends to the spool or waits for it

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
@@ -29,16 +28,6 @@ func (c *Control) AdmissionRoutes(list *fleet.Table) remoting.Table {
 		c.edgeList.Store(list)
 	}
 	return remoting.Table{protocol.AdmitEdge: {Handler: admissions{c, list}.serve, Limit: 4096}}
-}
-
-// CloneRefused returns when a listed clone of an edge was last refused, or the zero time.
-func (c *Control) CloneRefused(edge string) time.Time {
-	if list := c.edgeList.Load(); list != nil {
-		if d, _ := list.Detail(edge); d.CloneAge > 0 {
-			return time.Now().Add(-d.CloneAge)
-		}
-	}
-	return time.Time{}
 }
 
 func (a admissions) serve(ctx context.Context, conn *remoting.Conn, cmd *protocol.Command) (*protocol.Command, error) {

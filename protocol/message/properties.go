@@ -3,12 +3,7 @@ package message
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
-	"fmt"
-	"maps"
 	"math/bits"
-	"slices"
-	"strings"
 )
 
 // The properties text: name 0x01 value 0x02, again and again (RocketMQ message
@@ -17,9 +12,6 @@ const (
 	nameSeparator = 0x01
 	pairSeparator = 0x02
 )
-
-// ErrBadProperty means that a name or a value cannot be encoded.
-var ErrBadProperty = errors.New("bad property")
 
 // indexSeparator returns the index of the first separator of either kind at or after i, or len(props).
 // Names and values are short, so it tests eight bytes at a time instead of calling bytes.IndexByte.
@@ -75,7 +67,7 @@ func EachProperty(props []byte, f func(name, value []byte) bool) {
 
 // AppendProperty appends one pair to a properties text, after the separator
 // that an old client may have left out. The caller makes sure that neither
-// name nor value contains 0x01 or 0x02; FormatProperties checks it. A pair
+// name nor value contains 0x01 or 0x02. A pair
 // without name or value is not appended: no parser would see it.
 func AppendProperty(dst []byte, name, value string) []byte {
 	if name == "" || value == "" {
@@ -118,25 +110,4 @@ func ParseProperties(props []byte) map[string]string {
 		return true
 	})
 	return m
-}
-
-// FormatProperties encodes a map, sorted by name. Pairs with an empty value
-// are left out. It refuses empty names, separators inside names or values, and
-// a text longer than MaxPropertiesLen.
-func FormatProperties(m map[string]string) ([]byte, error) {
-	var dst []byte
-	for _, name := range slices.Sorted(maps.Keys(m)) {
-		value := m[name]
-		if name == "" {
-			return nil, fmt.Errorf("%w: empty name", ErrBadProperty)
-		}
-		if strings.ContainsAny(name, "\x01\x02") || strings.ContainsAny(value, "\x01\x02") {
-			return nil, fmt.Errorf("%w: %s contains 0x01 or 0x02", ErrBadProperty, quote(name))
-		}
-		dst = AppendProperty(dst, name, value)
-	}
-	if len(dst) > MaxPropertiesLen {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrPropertiesTooLong, len(dst), MaxPropertiesLen)
-	}
-	return dst, nil
 }

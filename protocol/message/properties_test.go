@@ -1,9 +1,7 @@
 package message
 
 import (
-	"errors"
 	"maps"
-	"strings"
 	"testing"
 )
 
@@ -67,22 +65,6 @@ func TestAppendPropertiesWithout(t *testing.T) {
 	got := AppendPropertiesWithout(nil, []byte("POP_CK\x01x\x02A\x011\x02POP_CK\x01y\x02B\x012"), PropertyPopCheckPoint)
 	if string(got) != "A\x011\x02B\x012\x02" {
 		t.Errorf("%q", got)
-	}
-}
-
-func TestFormatProperties(t *testing.T) {
-	in := map[string]string{"B": "2", "A": "1", "empty": ""}
-	got, err := FormatProperties(in)
-	if err != nil || string(got) != "A\x011\x02B\x012\x02" {
-		t.Errorf("%q %v", got, err)
-	}
-	for _, bad := range []map[string]string{{"": "x"}, {"a\x01": "x"}, {"a": "x\x02"}} {
-		if _, err := FormatProperties(bad); !errors.Is(err, ErrBadProperty) {
-			t.Errorf("%q: %v", bad, err)
-		}
-	}
-	if _, err := FormatProperties(map[string]string{"a": strings.Repeat("x", MaxPropertiesLen)}); !errors.Is(err, ErrPropertiesTooLong) {
-		t.Errorf("too long: %v", err)
 	}
 }
 

@@ -8,11 +8,6 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// NewStandby returns the Monitor of a replicated sidecar that accepts no messages. It needs no Run.
-func NewStandby(edge string, stats func() spool.Stats, replication func() replica.Status) *Monitor {
-	return NewStore(Sources{Edge: edge, Replication: replication}, stats, func() bool { return false })
-}
-
 // NewStore returns the Monitor of a store without lanes, such as a standby's. It does not use from.Spool or
 // from.Lanes, and needs no Run. serving may return false only with from.Replication.
 func NewStore(from Sources, stats func() spool.Stats, serving func() bool) *Monitor {

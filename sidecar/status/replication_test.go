@@ -24,7 +24,8 @@ func TestStandbyReportsItsReplicaAndNoBacklog(t *testing.T) {
 		// The replica may be ahead of the node, which has yet to switch to the sidecar.
 		{replica.Status{Role: replica.Master, State: replica.Serving, InSyncReplicas: 2, MinInSync: 2}, Refusing, "2 in sync (at least 2)"},
 	} {
-		m := NewStandby("", func() spool.Stats { return spool.Stats{} }, func() replica.Status { return tt.replica })
+		from := Sources{Replication: func() replica.Status { return tt.replica }}
+		m := NewStore(from, func() spool.Stats { return spool.Stats{} }, func() bool { return false })
 		r := m.Report()
 		screen := new(View).Render(r)
 		if r.Status != tt.verdict || !strings.Contains(screen, tt.shown) || strings.Contains(screen, "Backlog") {

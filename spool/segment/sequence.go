@@ -95,18 +95,7 @@ func (q *Sequence) Find(offset int64) *Segment {
 func (q *Sequence) Files() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.unpinnedLocked() + len(q.pinned)
-}
-
-// Unpinned is Files without the retired ones that somebody still reads.
-func (q *Sequence) Unpinned() int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.unpinnedLocked()
-}
-
-func (q *Sequence) unpinnedLocked() int {
-	n := len(q.Segments()) + len(q.doomed)
+	n := len(q.Segments()) + len(q.doomed) + len(q.pinned)
 	if q.next != nil {
 		n++
 	}

@@ -58,8 +58,12 @@ func replaceByTruncatedCopy(t *testing.T, store string) {
 	}
 	check(leader.Close(), follower.Commit(tail.End()), runUntilIndexed(t, follower))
 
+	rewound, err := spool.OpenRewound(o, end, follower.Tombstones(), 0)
+	check(err)
+	check(rewound.Close())
+
 	o.Role = spool.Standalone
-	truncated, err := spool.OpenTruncated(o, end)
+	truncated, err := spool.Open(o)
 	check(err)
 	check(runUntilIndexed(t, truncated), os.Rename(filepath.Join(original, "config"), filepath.Join(store, "config")))
 }

@@ -81,7 +81,7 @@ func (s *Source) settleQueue(q *spool.Queue) (open []span, complete bool) {
 		found, ok := t.read(q, from, to)
 		for _, c := range s.settleEach(found, last.groups, next.groups, retries) {
 			if len(open) == 0 && ok {
-				next.first, next.open = c.offset, true
+				next.first = c.offset
 			}
 			open = append(open, c.span)
 		}

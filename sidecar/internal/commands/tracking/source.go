@@ -22,7 +22,6 @@ type Source struct {
 // A localQueue is what the last pass over a queue has found.
 type localQueue struct {
 	first     int64 // no command before this offset is open
-	open      bool  // the one at that offset is
 	deletedAt int64 // Spool.DeletedBefore at that time
 	groups    map[string]outcome.Position
 }

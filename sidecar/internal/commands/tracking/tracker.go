@@ -125,24 +125,6 @@ func (t *Tracker) Run(ctx context.Context) {
 	}
 }
 
-// Awaited returns where the open commands began at the last pass, and nothing before the first.
-//
-// Deprecated: Retention must not depend on a pass; package waiting tells it what to keep.
-func (t *Tracker) Awaited() (all []spool.Unread) {
-	t.settling.Lock()
-	defer t.settling.Unlock()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, s := range t.content.Sources {
-		for id, q := range s.queues {
-			if q.open {
-				all = append(all, spool.Unread{Topic: s.Topic, Queue: id, From: q.first, Rank: spool.RankImportant})
-			}
-		}
-	}
-	return all
-}
-
 // State returns that of a stored command. It is outcome.Unknown for one that the tracker does not follow, or no longer does.
 func (t *Tracker) State(stamp Stamp) outcome.State {
 	if stamp == "" {
