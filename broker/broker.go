@@ -205,11 +205,11 @@ func (b *Broker) boundOffsets(log *slog.Logger) error {
 	b.offsets.ForEach(func(topic, group string, queue int32, offset int64) bool {
 		if end := b.queueEnd(topic, queue); offset > end {
 			log.Warn("a group's offset is beyond the end of its queue; moving it back", "group", group, "topic", topic, "queue", queue, "from", offset, "to", end)
-			set := b.offsets.Reset
-			if strings.HasPrefix(group, message.SystemGroupPrefix) {
-				set = b.offsets.Commit // a part of the broker, which has yet to start
+			if strings.HasPrefix(group, message.SystemGroupPrefix) { // a part of the broker, which has yet to start
+				errs = append(errs, b.offsets.Commit(offsets.Committer{}, topic, group, queue, end))
+			} else {
+				errs = append(errs, b.offsets.Reset(topic, group, queue, end))
 			}
-			errs = append(errs, set(topic, group, queue, end))
 		}
 		return true
 	})

@@ -196,7 +196,7 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 	}
 	c.server, err = remoting.NewServer(remoting.ServerOptions{
 		Listen: o.Listen, Listeners: append(vip, o.Listeners...), TLS: o.TLS, TLSOnly: o.TLSOnly, OtherHosts: o.OtherHosts,
-		Guard: c.access.CountingGuard(denied), SecondGuard: o.Guard,
+		Guard: c.access.Guard(denied), SecondGuard: o.Guard,
 		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, MaxConns: maxConns, Logger: o.Logger,
 		OnRejected: newDropReporter(o, c.topics).rejected,
 		OnClose:    func(conn *remoting.Conn) { c.clients.ConnClosed(conn) },

@@ -83,7 +83,7 @@ func (m *membership) heartbeat(_ context.Context, c *remoting.Conn, req *protoco
 	}
 	beat.ConsumerDataSet = known
 	from := clients.Client{Language: req.Language, Version: req.Version, User: access.UserOf(c, req)}
-	subChange, err := m.clients.HeartbeatOf(client, from, &beat, sum)
+	subChange, err := m.clients.Heartbeat(client, from, &beat, sum)
 	if err == nil {
 		m.subscribe(known)
 		m.tellPops(known)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/protocol"
 )
 
@@ -141,7 +142,7 @@ func testOffsetBeyondTheQueue(t *testing.T) {
 	e.createTopic("t", 1)
 	e.createGroup("g")
 	e.mustSend("t", 0, "", "kept")
-	if err := errors.Join(e.broker.offsets.Commit("t", "g", 0, 5), e.broker.offsets.Save()); err != nil {
+	if err := errors.Join(e.broker.offsets.Commit(offsets.Committer{}, "t", "g", 0, 5), e.broker.offsets.Save()); err != nil {
 		t.Fatal(err)
 	}
 	e = start(t, e.crashCopy(t), nil)

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -104,7 +105,7 @@ func BenchmarkPop(b *testing.B) {
 	for b.Loop() {
 		if rest < 64 {
 			for id := range int32(popQueues) {
-				_ = p.broker.offsets.Commit("T", "g", id, 0)
+				_ = p.broker.offsets.Commit(offsets.Committer{}, "T", "g", id, 0)
 			}
 			rest = messages
 		}
@@ -186,7 +187,7 @@ func TestPopAllocates(t *testing.T) {
 func testPopAllocates(t *testing.T) {
 	p := newPopBench(t, 32_000)
 	for id := range int32(popQueues) {
-		if err := p.broker.offsets.Commit("T", "g", id, 0); err != nil {
+		if err := p.broker.offsets.Commit(offsets.Committer{}, "T", "g", id, 0); err != nil {
 			t.Fatal(err)
 		}
 	}

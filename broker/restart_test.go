@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
@@ -126,7 +127,7 @@ func testOwnGroupsGoOnAfterALoss(t *testing.T) {
 	e := start(t, t.TempDir(), nil)
 	commit := func(e *engine, offset int64) {
 		t.Helper()
-		if err := errors.Join(e.broker.offsets.Commit(message.TopicTransactionHalf, transaction.Group, 0, offset), e.broker.offsets.Save()); err != nil {
+		if err := errors.Join(e.broker.offsets.Commit(offsets.Committer{}, message.TopicTransactionHalf, transaction.Group, 0, offset), e.broker.offsets.Save()); err != nil {
 			t.Fatal(err)
 		}
 	}

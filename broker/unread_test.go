@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
@@ -169,7 +170,7 @@ func TestRetriesAndDeadLettersOutlastMaxAge(t *testing.T) {
 			t.Errorf("no notice names the dead letters: %+v", p)
 		}
 
-		fixture.Must(t, e.broker.Offsets().Commit("%DLQ%g", query.RedeliveryGroup, 0, 1))
+		fixture.Must(t, e.broker.Offsets().Commit(offsets.Committer{}, "%DLQ%g", query.RedeliveryGroup, 0, 1))
 		e.want(e.commit("%RETRY%g", "g", 0, 1), protocol.Success)
 		e.age()
 		e.wantMin("%DLQ%g", 1)

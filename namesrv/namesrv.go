@@ -116,7 +116,7 @@ func New(o Options) (*NameServer, error) {
 	so.MaxConns = cmp.Or(so.MaxConns, max(remoting.DefaultMaxConns, so.Budget.Conns()))
 	table := h.table()
 	if o.Access != nil {
-		so.Guard = o.Access.Guard
+		so.Guard = o.Access.Guard(nil)
 		maps.Copy(table, accessRoutes(o.Access))
 	}
 	if n.server, err = remoting.NewServer(so, table); err != nil {

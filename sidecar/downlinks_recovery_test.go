@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
@@ -51,7 +52,7 @@ func (q *commandQueue) send(bodies ...string) {
 func (q *commandQueue) commit(offset int64) {
 	c := newClient(q.t, q.namesrv)
 	sure(c.Pull(deadline(q.t), client.PullRequest{Queue: q.queue, Group: "edge"})) // creates the group
-	if err := q.broker.Offsets().Commit("commands", "edge", q.queue.QueueID, offset); err != nil {
+	if err := q.broker.Offsets().Commit(offsets.Committer{}, "commands", "edge", q.queue.QueueID, offset); err != nil {
 		q.t.Fatal(err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
@@ -190,10 +191,10 @@ func TestSenderOfMovedRequestsSeesTheOffsetsOfItsQueue(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var consumed int64
-		_ = hub.sidecar.ingest.Follow(ctx, "hooks", nil, func(batch []message.Message) error {
+		_ = hub.sidecar.ingest.Follow(ctx, "hooks", nil, ingest.Follower{Deliver: func(batch []message.Message) error {
 			consumed += int64(len(batch))
 			return nil
-		})
+		}})
 		end, forwarded := hub.spool.Queue("hooks", 0).Max(), hub.sidecar.Status().Upstreams[0].Forwarded
 		if end != sent || consumed != sent || forwarded != sent {
 			t.Errorf("the queue ends at %d, with %d consumed and %d forwarded; want %d each", end, consumed, forwarded, sent)

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -151,12 +152,12 @@ func TestRequestsOfSeriesAreConfirmedDeduplicatedAndConsumed(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var queues []int32
-		_ = edge.sidecar.ingest.Follow(ctx, "hooks", nil, func(batch []message.Message) error {
+		_ = edge.sidecar.ingest.Follow(ctx, "hooks", nil, ingest.Follower{Deliver: func(batch []message.Message) error {
 			for _, m := range batch {
 				queues = append(queues, m.QueueID)
 			}
 			return nil
-		})
+		}})
 		if slices.Sort(queues); !slices.Equal(queues, []int32{4, 5}) {
 			t.Errorf("a consumer gets messages of the queues %v", queues)
 		}

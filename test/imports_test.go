@@ -153,6 +153,8 @@ var neighbours = map[string][]string{
 	"broker/query":      {"broker/clients", "broker/groups", "broker/offsets", "broker/pop", "broker/stats", "broker/topics", "broker/missed"},
 	"broker/locks":      {"broker/statefile"},
 
+	"broker/transaction": {"broker/offsets"},
+
 	// The internal packages of a broker use its tables, and none imports the broker.
 	"broker/internal/counters": {"internal/observe/brokerstats"},
 	"broker/internal/commands": {"broker/access", "broker/internal/routing", "broker/topics", "internal/fleet", "broker/missed", "broker/query"},

@@ -49,7 +49,7 @@ func open(t testing.TB, dir string, s Settings) *office {
 	for _, code := range []protocol.RequestCode{protocol.SendMessage, protocol.PullMessage, protocol.Heartbeat, protocol.UpdateAndCreateTopic, protocol.GetRouteInfoByTopic} {
 		table[code] = echo
 	}
-	server, err := remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0", Guard: o.Guard}, table)
+	server, err := remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0", Guard: o.Guard(nil)}, table)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,20 +51,14 @@ type signer struct {
 	password string
 }
 
-// Guard makes the guard of a new connection, for remoting.ServerOptions.
-func (c *Control) Guard(conn *remoting.Conn) remoting.Guard {
-	from := conn.RemoteAddr().Addr()
-	g := &guard{control: c, conn: conn, from: from, logins: LoginsOf(conn)}
-	g.near.Store(otherhosts.IsNear(from, conn.LocalAddr().Addr()))
-	g.account = sync.OnceValue(func() error { return checkAccount(conn.Socket()) })
-	return g
-}
-
-// CountingGuard is Guard with a function that is called for each request that lacks credentials or permission.
-func (c *Control) CountingGuard(denied func()) func(*remoting.Conn) remoting.Guard {
+// Guard returns the function that makes the guard of a new connection, for remoting.ServerOptions.
+// denied, which may be nil, is called for each request that lacks credentials or permission.
+func (c *Control) Guard(denied func()) func(*remoting.Conn) remoting.Guard {
 	return func(conn *remoting.Conn) remoting.Guard {
-		g := c.Guard(conn).(*guard)
-		g.denied = denied
+		from := conn.RemoteAddr().Addr()
+		g := &guard{control: c, conn: conn, from: from, logins: LoginsOf(conn), denied: denied}
+		g.near.Store(otherhosts.IsNear(from, conn.LocalAddr().Addr()))
+		g.account = sync.OnceValue(func() error { return checkAccount(conn.Socket()) })
 		return g
 	}
 }

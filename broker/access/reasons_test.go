@@ -43,7 +43,7 @@ func TestRejectionsStateTheirReasons(t *testing.T) {
 func TestReplicaStatesThatItIsReadOnly(t *testing.T) {
 	control, err := NewReplicated(t.TempDir(), "", Options{Settings: guarded})
 	fixture.Must(t, err)
-	server, err := remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0", Guard: control.Guard}, control.Routes())
+	server, err := remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0", Guard: control.Guard(nil)}, control.Routes())
 	fixture.Must(t, err)
 	run(t, server.Run)
 	admin := (&office{Control: control, t: t, addr: server.Addr().String()}).as(root.Name, root.Password)

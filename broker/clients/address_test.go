@@ -21,7 +21,7 @@ func TestUsersWithOneClientIDAreReachedApart(t *testing.T) {
 	table := clients.New(clients.Options{})
 	register := func(conn uint64, user, id string) {
 		t.Helper()
-		if _, err := table.Heartbeat(newConn(conn), clients.Client{User: user}, produce(id, "p")); err != nil {
+		if _, err := table.Heartbeat(newConn(conn), clients.Client{User: user}, produce(id, "p"), 0); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -136,7 +136,7 @@ var java = clients.Client{Language: protocol.LanguageJava, Version: 479}
 
 func beat(t *testing.T, table *clients.Table, c clients.Conn, hb *protocol.HeartbeatData) (subChange bool) {
 	t.Helper()
-	subChange, err := table.Heartbeat(c, java, hb)
+	subChange, err := table.Heartbeat(c, java, hb, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

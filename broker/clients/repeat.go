@@ -38,7 +38,7 @@ func (t *Table) rememberLocked(b *beat, sum uint64) {
 	entry.last = last
 }
 
-// Repeat does what HeartbeatOf would when the last heartbeat of a connection comes again,
+// Repeat does what Heartbeat would when the last heartbeat of a connection comes again,
 // and returns its consumer groups. Unless ok, nothing is done: it is another one, or
 // something has changed since.
 func (t *Table) Repeat(c Conn, sum uint64) (groups []string, subChange, ok bool) {

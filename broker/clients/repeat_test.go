@@ -24,7 +24,7 @@ func TestRepeatedHeartbeats(t *testing.T) {
 			beat(t, table, newConn(2), heartbeat("c2", consumer("h", sub("t", "*", 1))))
 		}, true},
 		"the same again": {func(t *testing.T, table *clients.Table, one *fakeConn) {
-			if _, err := table.HeartbeatOf(one, java, data, sum); err != nil {
+			if _, err := table.Heartbeat(one, java, data, sum); err != nil {
 				t.Error(err)
 			}
 		}, true},
@@ -48,7 +48,7 @@ func TestRepeatedHeartbeats(t *testing.T) {
 			if _, _, ok := table.Repeat(one, sum); ok {
 				t.Error("the first is known")
 			}
-			if _, err := table.HeartbeatOf(one, java, data, sum); err != nil {
+			if _, err := table.Heartbeat(one, java, data, sum); err != nil {
 				t.Fatal(err)
 			}
 			c.happens(t, table, one)
@@ -78,7 +78,7 @@ func TestOneTimeAnswersAreNotRepeated(t *testing.T) {
 		if _, _, ok := table.Repeat(one, sum); ok {
 			t.Errorf("step %d is known", i)
 		}
-		subChange, err := table.HeartbeatOf(one, java, data, sum)
+		subChange, err := table.Heartbeat(one, java, data, sum)
 		if err != nil || subChange != (i == 1) {
 			t.Errorf("step %d: sub change %v, %v", i, subChange, err)
 		}
@@ -92,7 +92,7 @@ func TestOneTimeAnswersAreNotRepeated(t *testing.T) {
 func TestRepeatedHeartbeatsAreSignsOfLife(t *testing.T) {
 	running(t, clients.Options{}, func(t *testing.T, table *clients.Table) {
 		one := newConn(1)
-		if _, err := table.HeartbeatOf(one, java, heartbeat("c1", consumer("g", sub("t", "a", 1))), 7); err != nil {
+		if _, err := table.Heartbeat(one, java, heartbeat("c1", consumer("g", sub("t", "a", 1))), 7); err != nil {
 			t.Fatal(err)
 		}
 		for range 10 {

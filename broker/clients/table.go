@@ -139,14 +139,8 @@ var ErrTooManyGroups = errors.New("too many groups on one connection")
 // has left out groups that may not consume here. SubChange is what the answer's
 // IS_SUB_CHANGE says: whether the client is to send its subscriptions next time.
 // An illegal group is passed over and gives a *protocol.Error when the rest is
-// done.
-func (t *Table) Heartbeat(c Conn, from Client, hb *protocol.HeartbeatData) (subChange bool, err error) {
-	return t.HeartbeatOf(c, from, hb, 0)
-}
-
-// HeartbeatOf is Heartbeat for one that Repeat may know again by a sum of its text; 0 is
-// none.
-func (t *Table) HeartbeatOf(c Conn, from Client, hb *protocol.HeartbeatData, sum uint64) (subChange bool, err error) {
+// done. Repeat knows the heartbeat again by sum, a hash of its text, unless that is 0.
+func (t *Table) Heartbeat(c Conn, from Client, hb *protocol.HeartbeatData, sum uint64) (subChange bool, err error) {
 	if hb.ClientID == "" {
 		return false, protocol.Errorf(protocol.InvalidParameter, "the heartbeat has no clientID")
 	}

@@ -82,7 +82,7 @@ func TestLeaving(t *testing.T) {
 	t.Run("heartbeat behind the end", func(t *testing.T) {
 		table, c := join(t)
 		c.end(table)
-		if _, err := table.Heartbeat(c, java, heartbeat("c", consumer("g", sub("t", "*", 1)))); err != nil {
+		if _, err := table.Heartbeat(c, java, heartbeat("c", consumer("g", sub("t", "*", 1))), 0); err != nil {
 			t.Error(err)
 		}
 		if s := table.Stats(); s != (clients.Stats{}) {
@@ -170,20 +170,20 @@ func TestTwoLiveConnectionsOfOneClientIDAreWarnedAboutOnce(t *testing.T) {
 
 func TestHeartbeatLimits(t *testing.T) {
 	table, c := clients.New(clients.Options{MaxGroups: 2}), newConn(1)
-	_, err := table.Heartbeat(c, java, produce("c", "a", "b", "c"))
+	_, err := table.Heartbeat(c, java, produce("c", "a", "b", "c"), 0)
 	if !errors.Is(err, clients.ErrTooManyGroups) {
 		t.Errorf("error %v", err)
 	}
 	if s := table.Stats(); s.Producers != 2 {
 		t.Errorf("%d registrations, want 2", s.Producers)
 	}
-	if _, err := table.Heartbeat(c, java, produce("c", "a", "b")); err != nil {
+	if _, err := table.Heartbeat(c, java, produce("c", "a", "b"), 0); err != nil {
 		t.Errorf("what is registered is refused: %v", err)
 	}
 	for _, hb := range []*protocol.HeartbeatData{
 		produce("", "a"), produce("c", "../x"), produce("c", strings.Repeat("x", 256)), heartbeat("c", consumer("a/b")),
 	} {
-		_, err := table.Heartbeat(newConn(9), java, hb)
+		_, err := table.Heartbeat(newConn(9), java, hb, 0)
 		var e *protocol.Error
 		if !errors.As(err, &e) || e.Code != protocol.InvalidParameter {
 			t.Errorf("%+v: error %v", hb, err)

@@ -20,15 +20,15 @@ func TestDurableFollowsTheSaves(t *testing.T) {
 			t.Errorf("%s: the durable offset is %d, want %d", when, got, offset)
 		}
 	}
-	fixture.Must(t, table.Commit("t", "g", 0, 5))
+	fixture.Must(t, table.Commit(Committer{}, "t", "g", 0, 5))
 	want("before the first save", 0)
 	fixture.Must(t, table.Save())
 	want("after a save", 5)
 
-	fixture.Must(t, table.Commit("t", "g", 0, 7))
+	fixture.Must(t, table.Commit(Committer{}, "t", "g", 0, 7))
 	duringSave = func() error {
 		want("during a save", 5)
-		return table.Commit("t", "g", 0, 9)
+		return table.Commit(Committer{}, "t", "g", 0, 9)
 	}
 	fixture.Must(t, table.Save())
 	want("after a save that a commit has overtaken", 7)

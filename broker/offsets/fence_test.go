@@ -73,7 +73,7 @@ func (r replica) want(table *offsets.Table, want int64) {
 
 func readFrom(table *offsets.Table, offset int64) error {
 	table.Redirect("t", "g", 0, offset)
-	return table.Commit("t", "g", 0, offset+1)
+	return table.Commit(offsets.Committer{}, "t", "g", 0, offset+1)
 }
 
 func TestOlderCommitOfASlaveUndoesNothing(t *testing.T) {
@@ -95,10 +95,10 @@ func TestOlderCommitOfASlaveUndoesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b := newReplica(t), newReplica(t)
 			master := a.lead(1)
-			a.must(master.Commit("t", "g", 0, 10), master.Save())
+			a.must(master.Commit(offsets.Committer{}, "t", "g", 0, 10), master.Save())
 			b.copyFrom(a)
 			slave := b.follow()
-			a.must(slave.Table().Commit("t", "g", 0, 90), change(master), master.Save())
+			a.must(slave.Table().Commit(offsets.Committer{}, "t", "g", 0, 90), change(master), master.Save())
 			master = a.lead(2)
 			a.must(master.Merge(slave.Commits(), storeOf(1000)))
 			a.want(master, 21)
@@ -107,7 +107,7 @@ func TestOlderCommitOfASlaveUndoesNothing(t *testing.T) {
 			if b.must(slave.Reload(b.tablePath())); slave.Commits() != nil {
 				t.Errorf("the slave keeps %s", slave.Commits())
 			}
-			a.must(slave.Table().Commit("t", "g", 0, 30))
+			a.must(slave.Table().Commit(offsets.Committer{}, "t", "g", 0, 30))
 			a.must(master.Merge(slave.Commits(), storeOf(1000)))
 			a.want(master, 30)
 		})
@@ -120,7 +120,7 @@ func TestCommitToASlaveEndsAPendingReset(t *testing.T) {
 	a.must(master.Reset("t", "g", 0, 20), master.Save())
 	b.copyFrom(a)
 	slave := b.follow()
-	if b.must(slave.Table().Commit("t", "g", 0, 90)); slave.Commits() != nil {
+	if b.must(slave.Table().Commit(offsets.Committer{}, "t", "g", 0, 90)); slave.Commits() != nil {
 		t.Errorf("the slave accepts %s before a member has read from the reset offset", slave.Commits())
 	}
 	b.must(readFrom(slave.Table(), 20), slave.Reload(b.tablePath()))
@@ -133,12 +133,12 @@ func TestCommitToASlaveEndsAPendingReset(t *testing.T) {
 func TestResetOfALaterTermOutdatesOneThatWasLost(t *testing.T) {
 	a, b, c := newReplica(t), newReplica(t), newReplica(t)
 	master := a.lead(1)
-	a.must(master.Commit("t", "g", 0, 10), master.Save())
+	a.must(master.Commit(offsets.Committer{}, "t", "g", 0, 10), master.Save())
 	b.copyFrom(a)
 	a.must(master.Reset("t", "g", 0, 4), master.Reset("t", "g", 0, 5), readFrom(master, 5), master.Save())
 	c.copyFrom(a)
 	slave, master := c.follow(), b.lead(2)
-	b.must(slave.Table().Commit("t", "g", 0, 90), master.Reset("t", "g", 0, 20), readFrom(master, 20))
+	b.must(slave.Table().Commit(offsets.Committer{}, "t", "g", 0, 90), master.Reset("t", "g", 0, 20), readFrom(master, 20))
 	b.must(master.Merge(slave.Commits(), storeOf(1000)))
 	b.want(master, 21)
 }
@@ -148,18 +148,18 @@ func TestFormerMasterHandsOverWhatItCouldNotReplicate(t *testing.T) {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			a, b := newReplica(t), newReplica(t)
 			master := a.lead(1)
-			a.must(master.Commit("t", "g", 0, 10), master.Commit("t", "popping", 0, 10), master.Save())
+			a.must(master.Commit(offsets.Committer{}, "t", "g", 0, 10), master.Commit(offsets.Committer{}, "t", "popping", 0, 10), master.Save())
 			b.copyFrom(a)
 			a.fs.cutOff.Store(true)
 			master.Advance("t", "popping", 0, 10, 50)
-			if a.must(master.Commit("t", "g", 0, c.commit)); master.Save() == nil {
+			if a.must(master.Commit(offsets.Committer{}, "t", "g", 0, c.commit)); master.Save() == nil {
 				t.Fatal("saved without a slave")
 			}
 			a.fs.cutOff.Store(false)
 			a.must(master.KeepUnsaved(a.fs, a.slavePath(), storeOf(1000)))
 
 			slave, master := a.follow(), b.lead(2)
-			b.must(master.Commit("t", "g", 0, c.successor))
+			b.must(master.Commit(offsets.Committer{}, "t", "g", 0, c.successor))
 			b.must(master.Merge(slave.Commits(), storeOf(1000)), master.Save())
 			b.want(master, c.want)
 			if popped, _ := master.Query("t", "popping", 0); popped != 10 {

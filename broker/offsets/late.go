@@ -34,14 +34,6 @@ func (t *Table) LastReset(topic, group string, queue int32) int64 {
 	return NoReset
 }
 
-// CommitBy is Commit, but ignores an offset from before a reset, and a lower one from a queue's former owner.
-func (t *Table) CommitBy(by Committer, topic, group string, queue int32, offset int64) error {
-	if t.overlay != nil {
-		return t.overlay.commit(queueKey{topic, group, queue}, offset)
-	}
-	return t.move(by, topic, group, queue, offset, false)
-}
-
 // late reports whether a commit is older than the offset that the queue has.
 func (p *progress) late(by Committer, queue int32, offset int64) bool {
 	origin := p.origins[queue]

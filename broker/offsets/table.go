@@ -241,8 +241,13 @@ func (t *Table) Version() protocol.DataVersion {
 // *protocol.Error. Nothing changes where a reset waits: the group does not know of it.
 // The caller has checked that the topic and the group exist: that bounds the table. When the
 // topic has been deleted since, a *protocol.Error says so.
-func (t *Table) Commit(topic, group string, queue int32, offset int64) error {
-	return t.CommitBy(Committer{}, topic, group, queue, offset)
+//
+// It ignores an offset that by shows to be late: one from before a reset, or a lower one from the queue's former owner.
+func (t *Table) Commit(by Committer, topic, group string, queue int32, offset int64) error {
+	if t.overlay != nil {
+		return t.overlay.commit(queueKey{topic, group, queue}, offset)
+	}
+	return t.move(by, topic, group, queue, offset, false)
 }
 
 // MaxOffset bounds a committed offset, so that sums of offsets cannot overflow. A slave accepts

@@ -42,7 +42,7 @@ func fresh(t testing.TB) (*offsets.Table, string) {
 
 func commit(t testing.TB, table *offsets.Table, topic, group string, queue int32, offset int64) {
 	t.Helper()
-	if err := table.Commit(topic, group, queue, offset); err != nil {
+	if err := table.Commit(offsets.Committer{}, topic, group, queue, offset); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -105,7 +105,7 @@ func TestNothingOvertakesWhatComesFirst(t *testing.T) {
 		table, err := offsets.Open(segment.OS(), path, offsets.Options{First: func() error {
 			covered, _ = table.Query("t", "g", 0)
 			next++
-			return table.Commit("t", "g", 0, next) // a moment after
+			return table.Commit(offsets.Committer{}, "t", "g", 0, next) // a moment after
 		}})
 		if err != nil {
 			t.Fatal(err)
@@ -144,7 +144,7 @@ func TestCommitAndQuery(t *testing.T) {
 			t.Errorf("%v has an offset", other)
 		}
 	}
-	for _, err := range []error{table.Commit("t", "g", 3, -1), table.Commit("t", "g", -1, 5)} {
+	for _, err := range []error{table.Commit(offsets.Committer{}, "t", "g", 3, -1), table.Commit(offsets.Committer{}, "t", "g", -1, 5)} {
 		var e *protocol.Error
 		if !errors.As(err, &e) || e.Code != protocol.InvalidParameter {
 			t.Errorf("error %v, want an invalid parameter", err)
@@ -425,7 +425,7 @@ func TestConcurrentUse(t *testing.T) {
 		wg.Go(func() {
 			group := fmt.Sprintf("g%d", w)
 			for i := range int64(200) {
-				if err := table.Commit("t", group, int32(i%4), i); err != nil {
+				if err := table.Commit(offsets.Committer{}, "t", group, int32(i%4), i); err != nil {
 					t.Error(err)
 				}
 				table.Query("t", group, 0)
@@ -449,7 +449,7 @@ func BenchmarkCommit(b *testing.B) {
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for i := int64(0); pb.Next(); i++ {
-			if err := table.Commit("topic", "group", int32(i%16), i); err != nil {
+			if err := table.Commit(offsets.Committer{}, "topic", "group", int32(i%16), i); err != nil {
 				b.Error(err)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -80,7 +81,7 @@ func (s *Service) adoptFrom(ctx context.Context, queue *spool.Queue) error {
 		}
 		next = r.Next
 		// Whoever saves the offset saves the check points before.
-		if err := s.Offsets.Commit(queue.Topic(), reviveGroup, queue.ID(), next-1); err != nil {
+		if err := s.Offsets.Commit(offsets.Committer{}, queue.Topic(), reviveGroup, queue.ID(), next-1); err != nil {
 			return err
 		}
 	}

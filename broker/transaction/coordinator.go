@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
@@ -21,7 +22,7 @@ type Options struct {
 	Dir     string // of the table's files, made if need be
 	Broker  string // name that producers are told
 	Spool   *spool.Spool
-	Offsets Offsets
+	Offsets *offsets.Table
 	// Ensure makes a topic with one queue unless it is there.
 	Ensure func(topic string) error
 	// Producer returns a living producer of a group, another one with each call, or nil when
@@ -65,13 +66,6 @@ func (l Limits) WithDefaults() Limits {
 	}
 	l.MaxChecks = min(l.MaxChecks, maxChecks)
 	return l
-}
-
-// Offsets are how far groups are in their queues.
-type Offsets interface {
-	// Query returns the offset that group will read next; ok is false when there is none.
-	Query(topic, group string, queue int32) (offset int64, ok bool)
-	Commit(topic, group string, queue int32, offset int64) error
 }
 
 // A Producer is a client's connection.

@@ -304,7 +304,7 @@ func (b *bench) join(id uint64) *producer {
 	b.t.Helper()
 	p := &producer{id: id, ctx: b.t.Context()}
 	beat := &protocol.HeartbeatData{ClientID: fmt.Sprint(id), ProducerDataSet: []protocol.ProducerData{{GroupName: "p"}}}
-	if _, err := b.clients.Heartbeat(p, clients.Client{}, beat); err != nil {
+	if _, err := b.clients.Heartbeat(p, clients.Client{}, beat, 0); err != nil {
 		b.t.Fatal(err)
 	}
 	return p

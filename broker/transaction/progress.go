@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/netip"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -115,8 +116,8 @@ func (c *Coordinator) write(n *note) error {
 	}
 	p.at = n.at
 	return errors.Join(
-		c.o.Offsets.Commit(message.TopicTransactionHalf, Group, 0, n.at.halves),
-		c.o.Offsets.Commit(message.TopicTransactionOp, Group, 0, n.at.ops))
+		c.o.Offsets.Commit(offsets.Committer{}, message.TopicTransactionHalf, Group, 0, n.at.halves),
+		c.o.Offsets.Commit(offsets.Committer{}, message.TopicTransactionOp, Group, 0, n.at.ops))
 }
 
 // addMissing writes the op records of what was committed when a power cut came between.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -88,7 +89,7 @@ func testApachesStoreIsTakenOver(t *testing.T, had, long bool) {
 	again := b.anew(waits, message.PropertyTransactionPreparedOffset, strconv.FormatInt(waits.QueueOffset, 10))
 	b.anew(waitedFor, message.PropertyTransactionPreparedOffset, strconv.FormatInt(waitedFor.QueueOffset, 10))
 	b.op(fmt.Sprint(waitedFor.QueueOffset, ",", older.QueueOffset, ","))
-	if err := b.offsets.Commit(message.TopicTransactionHalf, Group, 0, waitedFor.QueueOffset+1); err != nil {
+	if err := b.offsets.Commit(offsets.Committer{}, message.TopicTransactionHalf, Group, 0, waitedFor.QueueOffset+1); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.offsets.Save(); err != nil {

@@ -51,31 +51,21 @@ func (p *Path) readQueues(topic string) (int, error) {
 	return int(t.ReadQueueNums), nil
 }
 
-// Follow gives f the messages of a topic from a position on, and waits for more until ctx ends or
-// something fails; it returns why. A batch is of one queue, in order, as stored, and valid during
-// the call. A slow f holds up nobody else, and misses what is removed meanwhile. The topic need
-// not exist yet.
-func (p *Path) Follow(ctx context.Context, topic string, from Position, f func(batch []message.Message) error) error {
-	return p.FollowReserving(ctx, topic, from, func(int) error { return nil }, f)
-}
-
-// FollowReserving is Follow, and calls reserve with the bytes of each batch before it copies them
-// into memory. reserve may wait. Its error ends the call.
-func (p *Path) FollowReserving(ctx context.Context, topic string, from Position, reserve func(bytes int) error, f func(batch []message.Message) error) error {
-	return p.FollowWith(ctx, topic, from, Follower{Reserve: reserve, Deliver: f})
-}
-
-// A Follower has the functions of FollowWith.
+// A Follower has the functions that Follow calls. An error of theirs ends it.
 type Follower struct {
-	Reserve func(bytes int) error               // see FollowReserving
-	Deliver func(batch []message.Message) error // see Follow
+	// Reserve (may be nil) is called with the bytes of each batch before they are copied into memory. It may wait.
+	Reserve func(bytes int) error
+	// Deliver gets each batch, which is of one queue, in order, as stored, and valid during the call.
+	Deliver func(batch []message.Message) error
 	// Moved (may be nil) is called when the place in a queue moves without a batch. It has jumped if the queue
 	// does not have the offset from, and otherwise has passed records that no consumer gets.
 	Moved func(queue int32, from, to int64, jumped bool)
 }
 
-// FollowWith is FollowReserving for a caller that follows the moves of its position too.
-func (p *Path) FollowWith(ctx context.Context, topic string, from Position, with Follower) error {
+// Follow delivers the messages of a topic from a position on, and waits for more until ctx ends or
+// something fails; it returns why. A slow follower holds up nobody else, and misses what is removed
+// meanwhile. The topic need not exist yet.
+func (p *Path) Follow(ctx context.Context, topic string, from Position, with Follower) error {
 	fo := &follower{spool: p.o.Spool, visible: p.o.Visible, Follower: with, grown: wake.NewSignal()}
 	for ctx.Err() == nil {
 		n, err := p.readQueues(topic)
@@ -148,12 +138,13 @@ func (f *follower) read(at *place) (err error) {
 	if f.Moved != nil && at.next != from && f.records.Len() == 0 {
 		f.Moved(at.queue.ID(), from, at.next, r.Status != spool.NoMatchedMessage)
 	}
-	if size := f.records.Bytes(); size > 0 {
+	size := f.records.Bytes()
+	if size > 0 && f.Reserve != nil {
 		if err := f.Reserve(size); err != nil {
 			return err
 		}
-		f.copied = slices.Grow(f.copied, size)
 	}
+	f.copied = slices.Grow(f.copied, size)
 	f.records.Each(func(record []byte) bool {
 		from := len(f.copied)
 		f.copied = append(f.copied, record...)

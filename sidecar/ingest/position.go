@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -105,7 +106,7 @@ func (p *Path) Commit(topic, group string, at Position) error {
 	defer p.committing.Unlock()
 	for queue, offset := range at {
 		if now, known := table.Query(topic, group, int32(queue)); !known || offset > now {
-			err = cmp.Or(err, table.Commit(topic, group, int32(queue), offset))
+			err = cmp.Or(err, table.Commit(offsets.Committer{}, topic, group, int32(queue), offset))
 		}
 	}
 	return err

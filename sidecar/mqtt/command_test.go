@@ -17,11 +17,11 @@ type liveTopic chan message.Message
 
 func (liveTopic) End(string) (ingest.Position, error) { return ingest.Position{0}, nil }
 
-func (c liveTopic) Follow(ctx context.Context, _ string, _ ingest.Position, f func([]message.Message) error) error {
+func (c liveTopic) Follow(ctx context.Context, _ string, _ ingest.Position, with ingest.Follower) error {
 	for {
 		select {
 		case m := <-c:
-			_ = f([]message.Message{m})
+			_ = with.Deliver([]message.Message{m})
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/mqttstate"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
@@ -89,7 +88,7 @@ type AbsentRights interface {
 // Topics reads local topics; *ingest.Path is one.
 type Topics interface {
 	End(topic string) (ingest.Position, error)
-	Follow(ctx context.Context, topic string, from ingest.Position, f func([]message.Message) error) error
+	Follow(ctx context.Context, topic string, from ingest.Position, with ingest.Follower) error
 }
 
 func (o *Options) setDefaults() {

@@ -101,7 +101,7 @@ func (d *Door) saveFeed(f Feed, at ingest.Position) {
 func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
 	d.trackFeed(f, at)
 	for {
-		err := d.o.Topics.Follow(ctx, f.Topic, slices.Clone(at), func(batch []message.Message) error {
+		err := d.o.Topics.Follow(ctx, f.Topic, slices.Clone(at), ingest.Follower{Deliver: func(batch []message.Message) error {
 			for i := range batch {
 				if d.bridges.carries(f.Topic, batch[i].Properties) && d.awaitSubscribers(ctx, &batch[i]) != nil {
 					break
@@ -113,7 +113,7 @@ func (d *Door) follow(ctx context.Context, f Feed, at ingest.Position) {
 			d.saveFeed(f, at)
 			d.trackFeed(f, at)
 			return ctx.Err()
-		})
+		}})
 		if !wake.Sleep(ctx, 5*time.Second) {
 			return
 		}

@@ -300,10 +300,10 @@ type commands struct {
 
 func (c commands) End(string) (ingest.Position, error) { return ingest.Position{c.end}, nil }
 
-func (c commands) Follow(ctx context.Context, _ string, from ingest.Position, f func([]message.Message) error) error {
+func (c commands) Follow(ctx context.Context, _ string, from ingest.Position, with ingest.Follower) error {
 	<-c.begin
 	for offset := from[0]; offset < int64(len(c.bodies)); offset++ {
-		_ = f([]message.Message{{QueueOffset: offset, Body: []byte(c.bodies[offset])}})
+		_ = with.Deliver([]message.Message{{QueueOffset: offset, Body: []byte(c.bodies[offset])}})
 	}
 	<-ctx.Done()
 	return ctx.Err()

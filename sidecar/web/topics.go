@@ -20,7 +20,7 @@ type Topics interface {
 
 // A Reader reads one topic for one event stream. Its methods are called by one goroutine.
 type Reader interface {
-	// Follow is ingest.Path.FollowReserving from the reader's position. deliver calls Pass for each message.
+	// Follow is ingest.Path.Follow from the reader's position. deliver calls Pass for each message.
 	Follow(ctx context.Context, reserve func(bytes int) error, deliver func(batch []message.Message) error) error
 	// Pass moves the position past a message of the current batch, and returns its broker group, if it has one.
 	Pass(m *message.Message) (broker string)
@@ -91,7 +91,7 @@ func (r *localReader) resume(id string) (ingest.Position, error) {
 }
 
 func (r *localReader) Follow(ctx context.Context, reserve func(int) error, deliver func([]message.Message) error) error {
-	return r.path.FollowWith(ctx, r.topic, r.at.offsets, ingest.Follower{Reserve: reserve, Deliver: deliver, Moved: r.move})
+	return r.path.Follow(ctx, r.topic, r.at.offsets, ingest.Follower{Reserve: reserve, Deliver: deliver, Moved: r.move})
 }
 
 // move implements ingest.Follower.Moved.

@@ -29,7 +29,7 @@ func TestRequestToAnUnresponsiveConsumerTimesOut(t *testing.T) {
 		table := clients.New(clients.Options{})
 		_, err := table.Heartbeat(unresponsiveConn{}, clients.Client{}, &protocol.HeartbeatData{
 			ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}},
-		})
+		}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

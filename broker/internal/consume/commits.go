@@ -47,7 +47,7 @@ func (c *commits) store(conn *remoting.Conn, req *protocol.Command, epoch protoc
 		by.Member = conn.ID() // pull consumers and tools seek by committing
 	}
 	c.missed.Subscribe(q.Topic(), group)
-	return c.offsets.CommitBy(by, q.Topic(), group, q.ID(), offset)
+	return c.offsets.Commit(by, q.Topic(), group, q.ID(), offset)
 }
 
 // pushesInCluster reports whether a group has push consumers that share its offsets.

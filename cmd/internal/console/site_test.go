@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
@@ -120,7 +121,7 @@ func (v visitor) put(topic string, messages ...message.Message) {
 func (v visitor) commit(group, topic string, offset int64) {
 	v.t.Helper()
 	_, err := v.node.Broker().Groups().Ensure(group)
-	must(v.t, cmp.Or(err, v.node.Broker().Offsets().Commit(topic, group, 0, offset)))
+	must(v.t, cmp.Or(err, v.node.Broker().Offsets().Commit(offsets.Committer{}, topic, group, 0, offset)))
 }
 
 func textIn(queue int32, body string) message.Message {

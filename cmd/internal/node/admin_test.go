@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/node"
@@ -224,7 +225,7 @@ func TestBrokerMetricsAreBounded(t *testing.T) {
 		}
 		must(t, b.Topics().Update(append(topics, oneQueue("%DLQ%g0"))...))
 		for i, topic := range topics {
-			must(t, b.Offsets().Commit(topic.TopicName, fmt.Sprint("g", i%2000), 0, 0))
+			must(t, b.Offsets().Commit(offsets.Committer{}, topic.TopicName, fmt.Sprint("g", i%2000), 0, 0))
 		}
 		for _, topic := range slices.Concat(topics[:names], topics[:1], []protocol.TopicConfig{oneQueue("%DLQ%g0")}) {
 			must(t, storeMessage(t.Context(), c, n.Addr(node.Broker), topic.TopicName))

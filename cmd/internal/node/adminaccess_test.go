@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
@@ -124,7 +125,7 @@ func TestAScrapeAfterTheStopOpensNoFile(t *testing.T) {
 		n := nodetest.Start(t, network, dir, upstreamKey+"namesrv=127.0.0.1:1")
 		post(t, network, n, "waits")
 		must(t, storeMessage(t.Context(), connect(t, client.Options{Network: network}), n.Addr(node.Broker), "demo"))
-		must(t, n.Broker().Offsets().Commit("demo", "g", 0, 0))
+		must(t, n.Broker().Offsets().Commit(offsets.Committer{}, "demo", "g", 0, 0))
 		time.Sleep(time.Second)
 		n.Stop()
 		w := httptest.NewRecorder()

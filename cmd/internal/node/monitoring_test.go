@@ -17,6 +17,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/internal/node"
 	"github.com/sluicemq/sluice/cmd/nodetest"
@@ -104,7 +105,7 @@ func scrapeFleet(t *testing.T) (scrapes []string) {
 		time.Sleep(time.Second)
 		post(t, network, edge, "small", strings.Repeat("large", 1000))
 		must(t, storeMessage(t.Context(), connect(t, client.Options{Network: network}), core.Addr(node.Broker), "orders"))
-		must(t, core.Broker().Offsets().Commit("orders", "billing", 0, 0))
+		must(t, core.Broker().Offsets().Commit(offsets.Committer{}, "orders", "billing", 0, 0))
 		lost := fleet.Report{Edge: "lossy", Figures: fleet.Figures{Gaps: 1}}
 		must(t, core.Broker().Edges().Report(lost, fleet.Peer{}))
 		time.Sleep(3 * time.Minute)

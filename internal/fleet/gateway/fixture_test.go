@@ -111,7 +111,7 @@ func (s *site) serve(address string, table remoting.Table) (stop func()) {
 	control, err := access.Open(s.t.TempDir(), access.Options{})
 	must(s.t, err)
 	table[protocol.DeclareClient] = control.Routes()[protocol.DeclareClient]
-	server, err := remoting.NewServer(remoting.ServerOptions{Listen: address, Network: s.network, Guard: control.Guard, IdleTimeout: 48 * time.Hour}, table)
+	server, err := remoting.NewServer(remoting.ServerOptions{Listen: address, Network: s.network, Guard: control.Guard(nil), IdleTimeout: 48 * time.Hour}, table)
 	must(s.t, err)
 	return start(s.t, server.Run)
 }

@@ -32,7 +32,7 @@ func (s *site) secure() (*Server, *signature.Signer) {
 	must(s.t, err)
 	budget := membudget.New(membudget.Default)
 	budget.LimitLogins(prelogin.New(membudget.Default/256*securedSlots, func() bool { return true }))
-	broker, err := remoting.NewServer(remoting.ServerOptions{Listen: brokerAddr, Network: s.network, Guard: control.Guard, Budget: budget, TLS: s.serverTLS},
+	broker, err := remoting.NewServer(remoting.ServerOptions{Listen: brokerAddr, Network: s.network, Guard: control.Guard(nil), Budget: budget, TLS: s.serverTLS},
 		remoting.Table{protocol.SendMessageV2: {Handler: echo}, protocol.DeclareClient: control.Routes()[protocol.DeclareClient]})
 	must(s.t, err)
 	start(s.t, broker.Run)

@@ -35,7 +35,7 @@ func newCrowdedSite(t *testing.T, tunnels int) crowdedSite {
 	s.budget.LimitConns(tunnels)
 	control, err := access.Open(t.TempDir(), access.Options{})
 	must(t, err)
-	s.broker, err = remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0", Network: s.network, Guard: control.Guard, TLS: s.serverTLS, TLSOnly: true},
+	s.broker, err = remoting.NewServer(remoting.ServerOptions{Listen: "127.0.0.1:0", Network: s.network, Guard: control.Guard(nil), TLS: s.serverTLS, TLSOnly: true},
 		remoting.Table{protocol.SendMessageV2: {Handler: echo}, protocol.DeclareClient: control.Routes()[protocol.DeclareClient]})
 	must(t, err)
 	s.stopBroker = start(t, s.broker.Run)

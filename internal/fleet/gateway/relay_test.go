@@ -82,7 +82,7 @@ func (c *tableCluster) serve(address string, control *access.Control, without ..
 	for _, code := range without {
 		delete(routes, code)
 	}
-	server, err := remoting.NewServer(remoting.ServerOptions{Listen: address, Network: c.network, Guard: control.Guard}, routes)
+	server, err := remoting.NewServer(remoting.ServerOptions{Listen: address, Network: c.network, Guard: control.Guard(nil)}, routes)
 	fixture.Must(c.t, err)
 	stopServer := start(c.t, server.Run)
 	c.mu.Lock()

@@ -40,7 +40,7 @@ func New(o Options) (*Server, error) {
 	so, table := o.Server, (&handlers{o}).table()
 	so.Listen, so.Logger = o.Listen, o.Logger
 	if o.Access != nil {
-		so.Guard = o.Access.Guard
+		so.Guard = o.Access.Guard(nil)
 		maps.Copy(table, o.Access.Routes())
 	}
 	server, err := remoting.NewServer(so, table)
