@@ -64,9 +64,7 @@ func (c *core) visibleTo(group, topic string, f spool.Filter) spool.Filter {
 	if c.visible == nil || c.visible.observer == nil || !c.visible.observer.Follows(topic) {
 		return c.visibleOnly(f)
 	}
-	if o, ok := c.visible.observer.(outcome.ReadObserver); ok {
-		o.Reads(group, topic, f != nil)
-	}
+	c.visible.observer.Reads(group, topic, f != nil)
 	observed := &observedFilter{*c.visible, group, topic}
 	observed.wanted = f
 	return observed

@@ -147,8 +147,8 @@ func (c *core) consumeOptions(o *Options) consume.Options {
 		Stats: c.stats, Counters: &c.counters.set, Live: &c.live, Routes: c.routes, Missed: c.missed, Watcher: c.routeWatcher,
 		Visible: c.visibleTo, SlaveReads: o.SlaveReads, MaxLongPolls: o.maxHeldPulls, Logger: o.Logger, Now: o.Now,
 	}
-	if gate, ok := o.Gate.(retainingGate); ok {
-		options.RetainedFrom = gate.RetainedFrom
+	if o.Gate != nil {
+		options.RetainedFrom = o.Gate.RetainedFrom
 	}
 	return options
 }

@@ -16,18 +16,13 @@ import (
 // A copy's log offset is after the tombstone. producePath.deleting therefore keeps a deletion from
 // falling between the check of a record and the append of its copy.
 
-// A waitingGate is a Gate that accounts for the timer's messages of a deleted topic all at once.
-type waitingGate interface {
-	DropWaiting(topic string, dropped delay.Dropped) error
-}
-
 // deleteMessages accounts for the stored and the waiting messages of a topic, and calls remove, which
 // deletes it in the spool.
 func (p *producePath) deleteMessages(ctx context.Context, topic string, remove func() error) error {
 	report := func(dropped delay.Dropped) error {
 		p.log.Warn("delayed messages are dropped with their topic", "topic", topic, "messages", dropped.Messages.Messages+dropped.LocalCopies.Messages)
-		if gate, ok := p.gate.(waitingGate); ok {
-			return gate.DropWaiting(topic, dropped)
+		if p.gate != nil {
+			return p.gate.DropWaiting(topic, dropped)
 		}
 		return nil
 	}

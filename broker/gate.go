@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -22,10 +23,10 @@ type Gate interface {
 	DeleteTopic(topic string, remove func() error) error
 	// Homeless accounts for a message whose topic was deleted while it was set aside.
 	Homeless(m *message.Message) error
-}
-
-// A retainingGate is a Gate that keeps messages for consumer groups.
-type retainingGate interface {
+	// DropWaiting accounts for all the timer's messages of a deleted topic at once.
+	DropWaiting(topic string, dropped delay.Dropped) error
+	// Level returns the level that sends to a topic wait for, or 0 for the usual one, and the time limit for an upstream.
+	Level(topic string) (protocol.Level, time.Duration)
 	// RetainedFrom returns the offset from which q is kept for a group, and whether it is.
 	RetainedFrom(group string, q *spool.Queue) (int64, bool)
 }

@@ -38,12 +38,6 @@ func (o *Options) window() int {
 // errRepeatInFlight ends the wait for an earlier request with the same cursor.
 var errRepeatInFlight = errcode.Unknown(protocol.SystemError, "an earlier copy of the request is still being stored")
 
-// A levelGate is a Gate that can tell the level of a topic without a send.
-type levelGate interface {
-	// Level returns the level that sends to a topic wait for, or 0 for the usual one, and the time limit for an upstream.
-	Level(topic string) (protocol.Level, time.Duration)
-}
-
 // repeats are the repeated messages of a staging's requests.
 type repeats struct {
 	marks   []landing.Mark // that showed them
@@ -151,8 +145,8 @@ func (s *staging) settle() {
 // repeatedSend returns the outcome of a request that has only repeats.
 func (p *producePath) repeatedSend(topic string) Send {
 	send := Send{Topic: topic, Wanted: protocol.LevelFlushed}
-	if gate, ok := p.gate.(levelGate); ok {
-		level, patience := gate.Level(topic)
+	if p.gate != nil {
+		level, patience := p.gate.Level(topic)
 		send.Wanted, send.Patience = max(send.Wanted, level), patience
 	}
 	return send

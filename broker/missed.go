@@ -13,8 +13,8 @@ func (c *core) openMissed(o *Options) (err error) {
 		FS: o.FS, Path: o.tablePath(missedFile), Spool: c.spool, Topics: c.topics, Groups: c.groups, Offsets: c.offsets,
 		Edges: c.access, Logger: o.Logger,
 	}
-	if gate, ok := o.Gate.(retainingGate); ok {
-		options.RetainedFrom = gate.RetainedFrom
+	if o.Gate != nil {
+		options.RetainedFrom = o.Gate.RetainedFrom
 	}
 	c.missed, err = missed.Open(options)
 	return err

@@ -77,6 +77,7 @@ type Ingest interface {
 	MaySend(c ingest.Client, topic string) error
 	MayRead(c ingest.Client, topic string) error
 	PutPrefix(ctx context.Context, c ingest.Client, topic string, messages []ingest.Message) (int, []ingest.Stored, error)
+	Record(err error, describe func() ingest.Attempt)
 }
 
 // AbsentRights checks the rights of a user whose password is not at hand; *ingest.Door is one.

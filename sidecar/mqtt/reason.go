@@ -70,14 +70,12 @@ func temporary(err error) bool {
 	return rejected && r.code == codeBusy
 }
 
-// record passes an outcome to ingest.Door.Record, which the released interface Ingest lacks.
+// record passes an outcome to Ingest.Record.
 func (d *Door) record(a ingest.Attempt, err error) {
 	if r, ok := errors.AsType[reason](err); ok && r.code != codeBusy && r.code != codeUnavailable && r.code != codeShuttingDown {
 		err = protocol.Errorf(protocol.InvalidParameter, "%v", err)
 	}
-	if in, ok := d.o.Ingest.(*ingest.Door); ok {
-		in.Record(err, func() ingest.Attempt { return a })
-	}
+	d.o.Ingest.Record(err, func() ingest.Attempt { return a })
 }
 
 // reasonFor translates an error for the client. rejected is false if the message may have been stored.

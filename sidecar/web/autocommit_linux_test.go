@@ -51,6 +51,8 @@ func (b backlogReader) Pass(m *message.Message) string {
 	return ""
 }
 
+func (backlogReader) TakeJumps() []Jump { return nil }
+
 func (b backlogReader) Position() string { return fmt.Sprint(b.passed.Load()) }
 
 func (b backlogReader) Commit(context.Context) error {

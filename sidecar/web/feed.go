@@ -177,9 +177,7 @@ func (f *feed) deliver(ctx context.Context, batch []message.Message) error {
 func (f *feed) writeMessage(ctx context.Context, broker string, m *message.Message) error {
 	e := eventOf(m)
 	e.Broker = broker
-	if r, ok := f.reader.(JumpReporter); ok { // Reader is released without the method
-		e.Jumps = r.TakeJumps()
-	}
+	e.Jumps = f.reader.TakeJumps()
 	if _, err := io.WriteString(f, f.id()+"\ndata: "); err != nil {
 		return err
 	}

@@ -21,12 +21,6 @@ const (
 	JumpRestored JumpCause = "restored" // the store has lost messages that the reader had, and others have their offsets
 )
 
-// A JumpReporter is a Reader that notices jumps.
-type JumpReporter interface {
-	// TakeJumps returns those since its last call.
-	TakeJumps() []Jump
-}
-
 // AddJump appends a jump, or extends an earlier one of the same queue and cause. So a list stays short while no message comes.
 func AddJump(jumps []Jump, j Jump) []Jump {
 	i := slices.IndexFunc(jumps, func(other Jump) bool {

@@ -24,6 +24,8 @@ type Reader interface {
 	Follow(ctx context.Context, reserve func(bytes int) error, deliver func(batch []message.Message) error) error
 	// Pass moves the position past a message of the current batch, and returns its broker group, if it has one.
 	Pass(m *message.Message) (broker string)
+	// TakeJumps returns the jumps since its last call.
+	TakeJumps() []Jump
 	// Position returns the position after the messages that have been passed.
 	Position() string
 	// Commit moves the reader's group past the current batch.
@@ -105,7 +107,7 @@ func (r *localReader) move(queue int32, from, to int64, jumped bool) {
 	}
 }
 
-// TakeJumps implements JumpReporter.
+// TakeJumps implements Reader.
 func (r *localReader) TakeJumps() (jumps []Jump) {
 	jumps, r.jumps = r.jumps, nil
 	return jumps

@@ -76,7 +76,7 @@ func start(t testing.TB, u setup) *site {
 		return u.readers
 	}})
 	must(t, err)
-	o := broker.Options{Dir: u.store.Dir, FS: u.store.FS, AutoCreateTopics: true, Gate: s.Table}
+	o := broker.Options{Dir: u.store.Dir, FS: u.store.FS, AutoCreateTopics: true, Gate: tableGate{s.Table}}
 	if u.network != nil {
 		o.Listen, o.Network = "127.0.0.1:0", u.network
 	}
@@ -207,3 +207,10 @@ func (s *site) wantGaps(want ...string) {
 		s.t.Fatalf("gaps are %q, want %q", got, want)
 	}
 }
+
+// tableGate is a Table as a broker.Gate, without what a sidecar adds to it.
+type tableGate struct{ *Table }
+
+func (tableGate) Level(string) (protocol.Level, time.Duration) { return 0, 0 }
+
+func (tableGate) RetainedFrom(string, *spool.Queue) (int64, bool) { return 0, false }

@@ -228,7 +228,7 @@ func (r *reader) moveTo(q queue, next destination) {
 	r.at.places[q] = next.place
 }
 
-// TakeJumps implements web.JumpReporter.
+// TakeJumps implements web.Reader.
 func (r *reader) TakeJumps() (jumps []web.Jump) {
 	jumps, r.jumps = r.jumps, nil
 	return jumps

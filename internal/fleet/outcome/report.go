@@ -56,16 +56,12 @@ func (r Report) After(earlier Report, sameHistory bool) Report {
 type Observer interface {
 	// Follows reports whether a topic may have commands.
 	Follows(topic string) bool
+	// Reads is called for each pull or receive from such a topic.
+	Reads(group, topic string, filtered bool)
 	// Served is called before a group gets a message from such a topic.
 	Served(group, topic string, properties []byte)
 	// Returned is called before a group's offset passes a message that goes to a topic of retries or dead letters.
 	Returned(group, topic string, properties []byte)
-}
-
-// A ReadObserver hears of each pull or receive from a topic that it follows as an Observer. It is an interface of its own,
-// because broker.Options has released the methods of Observer.
-type ReadObserver interface {
-	Reads(group, topic string, filtered bool)
 }
 
 // A Position says how far a consumer group has acknowledged a queue.

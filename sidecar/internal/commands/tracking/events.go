@@ -63,7 +63,7 @@ func (t *Tracker) Follows(topic string) bool {
 	return topics != nil && ((*topics)[topic] || strings.HasPrefix(topic, message.RetryPrefix))
 }
 
-// Reads implements outcome.ReadObserver.
+// Reads implements outcome.Observer.
 func (t *Tracker) Reads(group, topic string, filtered bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
