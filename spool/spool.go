@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/spool/internal/keyindex"
 	"github.com/sluicemq/sluice/spool/internal/retention"
 	"github.com/sluicemq/sluice/spool/internal/storedir"
+	"github.com/sluicemq/sluice/spool/segment"
 )
 
 // A Spool is an open store. Open recovers it and starts nothing; Run does the background work. All
@@ -68,14 +69,13 @@ func (s *Spool) stop() (err error) {
 	if err := s.queues.DispatchAll(); err != nil {
 		return err
 	}
-	if err := s.queues.Cursors().SaveAtShutdown(); err != nil {
+	if err := s.queues.Cursors().Save(); segment.NoSpace(err) {
+		s.o.Logger.Warn("cannot save cursors: disk full; messages will be read again", "err", err)
+	} else if err != nil {
 		return err
 	}
 	if err := s.log.Failure(); err != nil {
 		return err // the next start must recover
-	}
-	if err := s.queues.CompactTombstones(); err != nil {
-		return err
 	}
 	s.index.Shutdown()
 	if err := s.checkpoints.save(); err != nil {

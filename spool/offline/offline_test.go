@@ -253,8 +253,14 @@ func TestVerifyFindsDamageOfEveryKind(t *testing.T) {
 			})
 		}, "the queue ends at 150"},
 		"a changed table": {func(t *testing.T, dir string) {
-			change(t, filepath.Join(dir, "deleted.json"), func(b []byte) []byte { return bytes.Replace(b, []byte("gone"), []byte("gene"), 1) })
-		}, "deleted.json: checksum does not match"},
+			change(t, filepath.Join(dir, "cursors.json"), func(b []byte) []byte { return bytes.Replace(b, []byte("core"), []byte("care"), 1) })
+		}, "cursors.json: checksum does not match"},
+		"a changed tombstone": {func(t *testing.T, dir string) {
+			change(t, filepath.Join(dir, "deleted.log"), func(b []byte) []byte { return append(bytes.Replace(b, []byte("gone"), []byte("gene"), 1), b...) })
+		}, "deleted.log: line 1 is damaged"},
+		"a changed last tombstone": {func(t *testing.T, dir string) {
+			change(t, filepath.Join(dir, "deleted.log"), func(b []byte) []byte { return bytes.Replace(b, []byte("gone"), []byte("gene"), 1) })
+		}, "queue gone/0: it has no files"},
 		"both slots of the checkpoint": {func(t *testing.T, dir string) {
 			flip(t, filepath.Join(dir, "checkpoint"), 1024+30)
 			flip(t, filepath.Join(dir, "checkpoint"), 1536+30)

@@ -5,7 +5,7 @@
 //	<dir>/lock                                      locked while a process uses the store
 //	<dir>/abort                                     there after a crash, and in a slave's store
 //	<dir>/checkpoint                                up to where log and queues are on disk
-//	<dir>/cursors.json, deleted.json, losses.json, format.json   ours only
+//	<dir>/cursors.*, deleted.*, losses.json, format.json   ours only
 //	<dir>/commitlog/<offset of its first byte>      records, one behind the other
 //	<dir>/held/                                     older records that cursors hold, see package held
 //	<dir>/consumequeue/<topic>/<queue>/<position>   units of 20 bytes, see Unit

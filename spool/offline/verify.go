@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/spool/tombstones"
 )
 
 // A Finding is something in a store that ought to be otherwise.
@@ -151,8 +152,8 @@ func (c *checker) record(v *message.View) bool {
 	return true
 }
 
-// tables checks that every JSON file can be read, and that cursors are within
-// their queues.
+// tables checks that every JSON file and the journal of tombstones can be read, and that
+// cursors are within their queues.
 func (c *checker) tables() error {
 	for _, dir := range []string{"", "config"} {
 		entries, err := os.ReadDir(c.s.path(dir))
@@ -168,6 +169,7 @@ func (c *checker) tables() error {
 			}
 		}
 	}
+	c.tombstoneJournal()
 	cursors, err := c.s.Cursors()
 	if err != nil || c.noQueues {
 		return nil // reported above, or by the backup that stands in
@@ -179,6 +181,21 @@ func (c *checker) tables() error {
 		}
 	}
 	return nil
+}
+
+// tombstoneJournal reports damaged lines. A damaged last line cannot be told from a deletion that a crash has
+// interrupted; it shows as a topic whose records have no queue.
+func (c *checker) tombstoneJournal() {
+	data, err := os.ReadFile(c.s.path(tombstones.JournalFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		c.report(tombstones.JournalFile, "%v", err)
+	}
+	lines, _ := segment.DecodeLines(data)
+	for i, line := range lines {
+		if line == nil {
+			c.report(tombstones.JournalFile, "line %d is damaged", i+1)
+		}
+	}
 }
 
 // knownTables are the files of which more is known than that they are JSON.

@@ -1,8 +1,8 @@
 // Package positions remembers how far named readers are in the queues of a store. They
 // move all the time, so what is written for a move is one page in its place:
 //
-//	<dir>/cursors.json   the readers, and where they were when one came or went, or at
-//	                     the last proper stop; RocketMQ's broker has no such file
+//	<dir>/cursors.json   the readers, and where they were when one came or went;
+//	                     RocketMQ's broker has no such file
 //	<dir>/cursors.at     where they are since
 //
 // What a power cut leaves of a move: the position before, or that after it.
@@ -180,15 +180,12 @@ func (f *File) moved(readFile func(string) ([]byte, error)) ([]Position, error) 
 }
 
 // Save makes positions durable. When there is no room for a reader that is new, those of
-// the others are durable nevertheless.
-func (f *File) Save(at []Position) error { return f.SaveList(sliceList(slices.Clone(at))) }
-
-// SaveList is Save for a List, which the File keeps.
-func (f *File) SaveList(at List) error {
+// the others are durable nevertheless. The File keeps at.
+func (f *File) Save(at List) error {
 	if at.Len() > 0 && sameReaders(at, f.listed) {
 		return f.move(at)
 	}
-	err := f.SettleList(at)
+	err := f.replaceList(at)
 	if segment.NoSpace(err) && f.listed.Len() > 0 {
 		return errors.Join(err, f.move(f.amongListed(at)))
 	}
@@ -223,11 +220,8 @@ func (f *File) amongListed(at List) sliceList {
 	return listed
 }
 
-// Settle makes positions durable in the list alone.
-func (f *File) Settle(at []Position) error { return f.SettleList(sliceList(slices.Clone(at))) }
-
-// SettleList is Settle for a List, which the File keeps.
-func (f *File) SettleList(at List) error {
+// replaceList makes positions durable in a new list.
+func (f *File) replaceList(at List) error {
 	f.moves.sequence++
 	next, err := f.list.Next(func(w io.Writer) error { return writeList(w, at, f.moves.sequence) })
 	if err != nil {

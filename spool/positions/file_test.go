@@ -78,7 +78,7 @@ func TestPowerCut(t *testing.T) {
 		})
 		for step := range 120 {
 			next = change(rng, saved, step)
-			if err := f.Save(next); err != nil {
+			if err := f.Save(sliceList(slices.Clone(next))); err != nil {
 				t.Fatal(err)
 			}
 			saved = next
@@ -120,7 +120,7 @@ func TestFailingCalls(t *testing.T) {
 		tried := [][]Position{saved}
 		for step := range 150 {
 			next := change(rng, tried[len(tried)-1], step)
-			if err := f.Save(next); err == nil {
+			if err := f.Save(sliceList(slices.Clone(next))); err == nil {
 				tried = nil
 			} else if !errors.Is(err, broken) {
 				t.Fatal(err)
@@ -154,7 +154,7 @@ func TestMoveIsOnePage(t *testing.T) {
 		at[i] = Position{Name: "reader", Topic: fmt.Sprintf("topic-%03d", i)}
 	}
 	for range 2 { // the list, and the file of moves
-		if err := f.Save(at); err != nil {
+		if err := f.Save(sliceList(slices.Clone(at))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -164,7 +164,7 @@ func TestMoveIsOnePage(t *testing.T) {
 		return nil
 	})
 	at[7].Offset = 9
-	if err := f.Save(at); err != nil {
+	if err := f.Save(sliceList(slices.Clone(at))); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(calls, []string{"write 4096", "sync 0"}) {
@@ -174,7 +174,7 @@ func TestMoveIsOnePage(t *testing.T) {
 
 func save(t *testing.T, f *File, at ...Position) {
 	t.Helper()
-	if err := f.Save(at); err != nil {
+	if err := f.Save(sliceList(slices.Clone(at))); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -233,7 +233,7 @@ func TestListNotSynced(t *testing.T) {
 		}
 		return nil
 	})
-	if f.Save([]Position{one, other}) == nil {
+	if f.Save(sliceList{one, other}) == nil {
 		t.Fatal("no error")
 	}
 	ffs.SetHook(nil)
@@ -264,7 +264,7 @@ func TestNoRoomInTheList(t *testing.T) {
 		return nil
 	})
 	one.Offset = 7
-	if err := f.Save([]Position{one, other}); !errors.Is(err, syscall.ENOSPC) {
+	if err := f.Save(sliceList{one, other}); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("error %v", err)
 	}
 	f.Close()
@@ -298,7 +298,7 @@ func TestPowerCutAfterKill(t *testing.T) {
 			return all
 		}
 		f, _ := reopen(t, ffs, dir)
-		if err := errors.Join(f.Save(at(0)), f.Save(at(10))); err != nil {
+		if err := errors.Join(f.Save(sliceList(at(0))), f.Save(sliceList(at(10)))); err != nil {
 			t.Fatal(err)
 		}
 		atSync := func(do func() *faultfs.Fault) {
@@ -310,7 +310,7 @@ func TestPowerCutAfterKill(t *testing.T) {
 			})
 		}
 		atSync(func() *faultfs.Fault { return &faultfs.Fault{Err: killed} })
-		if err := f.Save(at(20)); !errors.Is(err, killed) {
+		if err := f.Save(sliceList(at(20))); !errors.Is(err, killed) {
 			t.Fatal(err)
 		}
 		if err := f.Close(); err != nil {
@@ -324,7 +324,7 @@ func TestPowerCutAfterKill(t *testing.T) {
 			return nil
 		})
 		f, _ = reopen(t, ffs, dir)
-		if err := errors.Join(f.Save(at(30)), f.Close()); err != nil {
+		if err := errors.Join(f.Save(sliceList(at(30))), f.Close()); err != nil {
 			t.Fatal(err)
 		}
 		f, left := reopen(t, segment.OS(), cut)

@@ -152,7 +152,7 @@ func (f *File) Bury(topic string, at, base int64) error {
 	f.at[topic] = at
 	if f.file.Append(f.journal, text) == nil {
 		if f.journal.Size() > max(f.whole/2, smallJournal) {
-			_ = f.Settle(base) // the journal has it; the next one tries again
+			_ = f.replace(base) // the journal has it; the next one tries again
 		}
 		return nil
 	}
@@ -165,15 +165,6 @@ func (f *File) Bury(topic string, at, base int64) error {
 		delete(f.at, topic)
 	}
 	return err
-}
-
-// Settle leaves everything in deleted.json alone, without what the log does not have any
-// more.
-func (f *File) Settle(base int64) error {
-	if f.journal.Size() == 0 {
-		return nil
-	}
-	return f.replace(base)
 }
 
 // Forget drops what is below the log's begin.

@@ -47,22 +47,7 @@ func (set *CursorSet) BeforeSave(f func()) {
 }
 
 // Save makes all cursors durable.
-func (set *CursorSet) Save() error { return set.write((*positions.File).SaveList) }
-
-// SaveAtShutdown is Save into the one file that earlier versions read. A full disk is no error.
-func (set *CursorSet) SaveAtShutdown() error {
-	err := set.write((*positions.File).SettleList)
-	if segment.NoSpace(err) {
-		err = set.Save()
-	}
-	if segment.NoSpace(err) {
-		set.store.logger.Warn("cannot save cursors: disk full; messages will be read again", "err", err)
-		return nil
-	}
-	return err
-}
-
-func (set *CursorSet) write(save func(*positions.File, positions.List) error) error {
+func (set *CursorSet) Save() error {
 	if set.store.follower() {
 		return nil
 	}
@@ -80,7 +65,7 @@ func (set *CursorSet) write(save func(*positions.File, positions.List) error) er
 	if set.beforeSave != nil {
 		set.beforeSave()
 	}
-	err := set.store.dir.WithBallast(func() error { return save(set.file, list) })
+	err := set.store.dir.WithBallast(func() error { return set.file.Save(list) })
 	now := time.Now()
 	set.savedAt.Store(&now)
 	set.diskFull.Store(segment.NoSpace(err))

@@ -124,16 +124,6 @@ func (s *Store) forgetTombstones() {
 	}
 }
 
-// CompactTombstones writes all tombstones into the one file that earlier versions read. A full disk is no error.
-func (s *Store) CompactTombstones() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := s.tombstones.Settle(s.tombstoneHorizon()); !segment.NoSpace(err) {
-		return err
-	}
-	return nil
-}
-
 // isStale reports whether a loaded queue belongs to a deleted topic: a crash came between the tombstone
 // and the removal of the entries. The queue has the entries [first, end) of records before the log offset limit.
 func (s *Store) isStale(q *Queue, first, end, limit int64) (bool, error) {
