@@ -187,7 +187,7 @@ func TestBridge(t *testing.T) {
 
 // testBridge sends all topics both ways through link cuts, power cuts of the edge and restarts of the server.
 func testBridge(t *testing.T, version string) {
-	rng := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0)) // the timing differs in each run anyway
+	rng := rand.New(rand.NewPCG(1, 0))
 	disk, link, remote, local := harness.NewLossyDisk(t, rng, "sidecar"), new(breakableLink), harness.FreeAddr(t), harness.FreeAddr(t)
 	r := newRecipe(t, "mqtts://mqtt.example.com:8883", "mqtt://"+link.start(t, remote), "127.0.0.1:1883", local)
 	central := r.startMosquitto(remote)

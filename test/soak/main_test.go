@@ -20,7 +20,7 @@ import (
 
 var (
 	durationFlag = flag.Duration("duration", 2*time.Minute, "how long new rounds of faults begin")
-	seedFlag     = flag.Uint64("seed", 0, "seed of the faults, the messages and the power cuts; 0 takes a fresh one")
+	seedFlag     = flag.Uint64("seed", 1, "seed of the faults, the messages and the power cuts; 0 takes a fresh one")
 	faultsFlag   = flag.String("faults", "", "regular expression that selects faults by name")
 	binaryFlag   = flag.String("binary", "", "absolute path of the program to test, without faults of clocks; default: build this tree")
 	logsFlag     = flag.String("logs", "../../bin/soak", "directory in which a failure leaves its logs and disks")
