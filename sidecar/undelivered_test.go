@@ -51,8 +51,10 @@ func TestDrainsFailForDeadLettersAndWhatTheyBlock(t *testing.T) {
 			s.DeadLetters.MaxMessages = 3
 		})
 		s.mustLines("orders", "till", numbered("order", 5)...) // two find no room
-		s.wantDrains("core", "5 undelivered. 1 dead-letter for core")
+		s.wantDrains("core", "1 dead-letter for core")
 		s.wantUndelivered("[1 dead-letter for core 4 blocked for core]")
+		// The total is exact only at rest: a message counts twice while it moves from its queue to the dead letters.
+		s.wantDrains("core", "5 undelivered. 1 dead-letter for core")
 		if n := s.metric(`sluice_undelivered_messages{kind="blocked"}`); n != 4 {
 			t.Errorf("the metric is %v", n)
 		}
