@@ -30,6 +30,10 @@ func (s *scenario) operateManualPair() {
 	s.record(pair[1].endpoint("lone slave"), http.StatusOK, "GET /v1/replica", "")
 	pair[0].start(s.version)
 	awaitInSync(s.t, pair)
+	await(s.t, "the end of the master's first attempt to reach its upstream", func() bool {
+		status := decode[struct{ Upstreams []struct{ Verifying bool } }](s.t, master.expect(http.StatusOK, "GET /v1/status", ""))
+		return len(status.Upstreams) == 1 && !status.Upstreams[0].Verifying
+	})
 
 	s.recordHealthy(func() {
 		for _, listener := range []endpoint{master, slave} {
