@@ -60,7 +60,7 @@ func (l *slowLink) start(t *testing.T) string {
 // startAt serves until the test ends or stop is called. stop returns when all connections are closed.
 func (l *slowLink) startAt(t *testing.T, address string) (stop func()) {
 	t.Helper()
-	listener, err := net.Listen("tcp", address)
+	listener, err := harness.Listen(address)
 	fixture.Must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup

@@ -48,6 +48,26 @@ func FreeAddrTB(t testing.TB) string {
 	return fmt.Sprintf("127.0.0.1:%d", FreePortTB(t))
 }
 
+// Listen returns a TCP listener that frees its port when it is closed, for a server that the test starts again.
+// A child that another test is starting has a copy of the socket for a moment, which would otherwise go on listening.
+func Listen(address string) (net.Listener, error) {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return promptListener{listener.(*net.TCPListener)}, nil
+}
+
+type promptListener struct{ *net.TCPListener }
+
+func (l promptListener) Close() error {
+	socket, err := l.SyscallConn()
+	if err == nil {
+		err = socket.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RDWR) })
+	}
+	return errors.Join(err, l.TCPListener.Close())
+}
+
 // unused reports whether a server could bind every port of a block. A port can be taken without a
 // listener, for example by a closing connection. The probe does not listen: a child that is being
 // started meanwhile would hold the port for a moment.

@@ -4,7 +4,6 @@ package release
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -14,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -77,23 +75,7 @@ func (n reservedPorts) Listen(address string) (net.Listener, error) {
 	if strings.HasSuffix(address, ":0") {
 		address = harness.FreeAddr(n.t)
 	}
-	listener, err := n.Network.Listen(address)
-	if err != nil {
-		return nil, err
-	}
-	return promptListener{listener.(*net.TCPListener)}, nil
-}
-
-// A promptListener frees its port when it is closed. A child that another test is starting has a copy of the socket for a
-// moment, which would go on listening.
-type promptListener struct{ *net.TCPListener }
-
-func (l promptListener) Close() error {
-	socket, err := l.SyscallConn()
-	if err == nil {
-		err = socket.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RDWR) })
-	}
-	return errors.Join(err, l.TCPListener.Close())
+	return harness.Listen(address)
 }
 
 func startSluiceHub(t *testing.T, released *version) hub {
@@ -257,7 +239,7 @@ func startHTTPHub(t *testing.T, _ *version) hub {
 	address, log := harness.FreeAddr(t), new(bodyLog)
 	body := regexp.MustCompile(`(early|late|waiting)-\d+|(up|down)graded`)
 	return mockHub(t, fmt.Sprintf(`kind: http, url: "http://%s/events"`, address), log, func() func() {
-		listener, err := net.Listen("tcp", address)
+		listener, err := harness.Listen(address)
 		check(t, err)
 		s := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			if text, err := io.ReadAll(r.Body); err == nil {
