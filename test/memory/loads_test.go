@@ -35,16 +35,17 @@ type load struct {
 // parallel calls f with n connections at once. They stay open until the test ends.
 func parallel(t *testing.T, address string, n int, f func(i int, conn net.Conn) error) {
 	t.Helper()
-	var all errgroup.Group
 	conns := make([]net.Conn, n)
 	for i := range conns {
-		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		conns[i] = conn
+		conns[i] = dial(t, address)
 	}
+	useAtOnce(t, conns, f)
+}
+
+// useAtOnce calls f concurrently with each connection.
+func useAtOnce(t *testing.T, conns []net.Conn, f func(i int, conn net.Conn) error) {
+	t.Helper()
+	var all errgroup.Group
 	for i, conn := range conns {
 		_ = conn.SetDeadline(time.Now().Add(harness.Patience))
 		all.Go(func() error { return f(i, conn) })

@@ -143,10 +143,18 @@ func httpConnections(t *testing.T, s server, n int) {
 }
 
 func mqttConnections(t *testing.T, s server, n int) {
-	publish := mqttPacket(0x32, append([]byte("\x00\x01t\x00\x01"), make([]byte, 1024)...)) // QoS 1
-	parallel(t, s.mqtt, n, func(i int, conn net.Conn) error {
+	// Each client logs in when it connects: the input waits 10 s for that, and opening all connections can take longer.
+	conns := make([]net.Conn, n)
+	for i := range conns {
+		conns[i] = dial(t, s.mqtt)
 		connect := mqttPacket(0x10, fmt.Appendf(nil, "\x00\x04MQTT\x04\x02\x00\x00\x00\x05%05d", i))
-		return exchange(conn, append(connect, publish...), "\x20\x02\x00\x00\x40\x02\x00\x01") // CONNACK, PUBACK
+		if _, err := conns[i].Write(connect); err != nil {
+			t.Fatal(err)
+		}
+	}
+	publish := mqttPacket(0x32, append([]byte("\x00\x01t\x00\x01"), make([]byte, 1024)...)) // QoS 1
+	useAtOnce(t, conns, func(_ int, conn net.Conn) error {
+		return exchange(conn, publish, "\x20\x02\x00\x00\x40\x02\x00\x01") // CONNACK, PUBACK
 	})
 }
 

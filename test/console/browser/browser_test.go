@@ -39,7 +39,7 @@ type browser struct {
 func newBrowser(t *testing.T) *browser {
 	t.Helper()
 	allocator, release := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.NoSandbox, chromedp.Flag("no-proxy-server", true),
+		chromedp.NoSandbox, chromedp.StartTimeout(hangTimeout), chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	ctx, cancel := chromedp.NewContext(allocator)
 	b := &browser{t: t, ctx: ctx, dialogs: make(chan string, 16)}
