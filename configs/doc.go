@@ -24,8 +24,8 @@
 // Sluice warns about a section that has no effect, such as `sidecar` in a core's file or an upstream that no route uses,
 // and about a filter that looks mistyped. It still starts, but `sluice config check --strict` fails.
 //
-// Three keys have a second name, which works in every source: `doors` for `inputs`, `lanes` for `routes`, and in the MQTT
-// input `routes` for `topic_map`. JSON output, metrics and the Go API use the second names.
+// JSON output, metrics and the Go API call three keys by other names: `doors` for `inputs`, `lanes` for `routes`, and in the MQTT
+// input `routes` for `topic_map`. In a file, a variable, a flag or a new overlay, those names are an error.
 //
 // RocketMQ's tools can change some settings of a running server; see docs/reference/compatibility.md#settings-that-apaches-tools-can-change. Such a change
 // survives restarts, until the setting changes in the file.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-
-	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 // envPrefix begins the name of every variable that is configuration.
@@ -38,16 +36,6 @@ func variableName(key string) string {
 	return envPrefix + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(key))
 }
 
-// currentVariable is keynames.Current for the name of a variable.
-func currentVariable(name string) string {
-	for _, r := range keynames.Renames {
-		if original := variableName(r.Original); strings.HasPrefix(name+"_", original+"_") {
-			name = variableName(r.Current) + name[len(original):]
-		}
-	}
-	return name
-}
-
 // variables lists what can be set, with the table elements that exist so far.
 func (b *layers) variables() variables {
 	v := variables{byName: map[string][]variable{}}
@@ -74,7 +62,6 @@ func (b *layers) variables() variables {
 
 // lookup finds the key of a variable. No node and no error: the variable is none of ours.
 func (v variables) lookup(name, value string) (string, *node, error) {
-	name = currentVariable(name)
 	found := v.byName[name]
 	switch {
 	case len(found) == 1:

@@ -272,7 +272,7 @@ func TestShowPrintsALoadableFile(t *testing.T) {
 data: $${N}
 sidecar.edge_id: "null"
 sidecar.streams: [{name: default}]
-sidecar.inputs: {mqtt: {listen: "[::1]:1", routes: []}, tail.files: [{paths: ["/a,b"], topic: t}]}
+sidecar.inputs: {mqtt: {listen: "[::1]:1", topic_map: []}, tail.files: [{paths: ["/a,b"], topic: t}]}
 sidecar.upstreams.core: {kind: nats, url: nats://a, stream: S, timeout: 5m, profiles: [{name: lte}]}
 `)) {
 		c := load(t, Loader{File: file, Outside: true})

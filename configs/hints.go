@@ -10,7 +10,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/sluicemq/sluice/internal/text/hint"
-	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 const seeReference = "see docs/reference/configuration.md"
@@ -66,10 +65,10 @@ func meantKey(section, name string) string {
 	}
 	var names []string
 	for _, k := range sectionNode(section).keys {
-		names = append(names, k.name, respell(keynames.Original, section, k.name))
+		names = append(names, k.name)
 	}
 	if meant := hint.Nearest(name, names); meant != "" {
-		return keynames.Current(join(section, meant))
+		return join(section, meant)
 	}
 	if head, _, dotted := strings.Cut(name, "."); dotted && sectionNode(section).key(head) == nil {
 		return meantKey(section, head)

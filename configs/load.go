@@ -14,7 +14,6 @@ import (
 	"github.com/knadh/koanf/providers/rawbytes"
 	"github.com/knadh/koanf/v2"
 
-	"github.com/sluicemq/sluice/internal/text/keynames"
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/internal/text/textfile"
 )
@@ -28,6 +27,9 @@ type Loader struct {
 	Outside bool     // of the service: a secret that is out of reach is a note, not a problem
 	Overlay Overlay
 	Values  *redact.Values // collects the expanded variables and the logins; may be nil
+	// OldNames lets the file use the original names of renamed keys, as a saved last good configuration may.
+	// Variables and Set never can.
+	OldNames bool
 
 	machine *machine // nil: the one that runs the process
 }
@@ -89,7 +91,7 @@ func (l Loader) fileLayers(file []byte) (*layers, error) {
 		origins: map[string]Origin{}, expansions: map[string]expansion{}, unknownVariables: map[string]error{},
 	}
 	b.env.expanded = l.Values
-	if err := b.yaml([]byte(DefaultYAML()), Origin{Source: FromDefault}); err != nil {
+	if err := b.yaml([]byte(DefaultYAML()), Origin{Source: FromDefault}, false); err != nil {
 		return nil, err
 	}
 	at := Origin{Source: FromFile, Name: l.File}
@@ -104,7 +106,7 @@ func (l Loader) fileLayers(file []byte) (*layers, error) {
 	if isBrokerConf(l.File) {
 		return b, b.brokerConf(file, at)
 	}
-	return b, b.yaml(file, at)
+	return b, b.yaml(file, at, l.OldNames)
 }
 
 // isEmpty reports whether a file is blank, or is YAML without a document.
@@ -136,7 +138,8 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	if source := b.origins["roles"].Source; b.emptyFile && source != FromEnv && source != FromSet {
 		return nil, Problems{{Origin: Origin{Source: FromFile, Name: l.File}, Text: emptyFileText}}
 	}
-	if err := b.overlay(overlay); err != nil {
+	// An edge's store and the core's roll-outs may have an overlay from an earlier release, with old names.
+	if err := b.overlay(overlay, true); err != nil {
 		return nil, err
 	}
 	b.inferKinds()
@@ -237,8 +240,9 @@ func (b *layers) merged() *koanf.Koanf {
 	return k
 }
 
-func (b *layers) yaml(data []byte, at Origin) error {
+func (b *layers) yaml(data []byte, at Origin, oldNames bool) error {
 	s := b.newSource(at)
+	s.oldNames = oldNames
 	if err := b.load(rawbytes.Provider(data), s, s); err != nil {
 		return err
 	}
@@ -272,11 +276,16 @@ func (b *layers) environ(environ []string) error {
 		EnvironFunc: func() []string { return environ },
 		TransformFunc: func(name, value string) (string, any) {
 			s.at.Name = name
-			key, n, err := names.lookup(name, value)
+			current := currentVariable(name)
+			key, n, err := names.lookup(current, value)
 			if err != nil {
 				b.unknownVariables[name] = err
 			}
 			if n == nil {
+				return "", nil
+			}
+			if current != name {
+				s.problem(key, 0, "the variable has been renamed; write %s", current)
 				return "", nil
 			}
 			// The provider reads variables in no order that could decide between two.
@@ -305,7 +314,7 @@ func (b *layers) set(flags []string) error {
 		s := b.newSource(Origin{Source: FromSet})
 		flat := map[string]any{}
 		key, raw, found := strings.Cut(flag, "=")
-		key = keynames.Current(strings.TrimSpace(key))
+		key = s.currentName("", strings.TrimSpace(key), 0)
 		if !found || key == "" {
 			s.problem("", 0, "%q is not key=value", keyPrefix(flag))
 		} else if n := s.find(key); n != nil {

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
 func parsed(t *testing.T, l Loader, text string) *Config {
@@ -19,33 +17,74 @@ func parsed(t *testing.T, l Loader, text string) *Config {
 	return c
 }
 
-func TestBothNamesOfAKeyWorkInEverySource(t *testing.T) {
-	const (
-		mapping, route = "[{filter: 'a/#', topic: a}]", "[{topics: [a], upstream: core}]"
-		input          = "sidecar:\n  inputs:\n    mqtt:\n      listen: 127.0.0.1:1883\n"
-		other          = input + "      topic_map: [{filter: b, topic: b}]\n  routes: [{topics: [b], upstream: core}]\n"
-		original       = "sidecar: {doors: {mqtt: {listen: 127.0.0.1:1883, routes: " + mapping + "}}, lanes: " + route + "}"
-	)
-	want := parsed(t, Loader{}, original)
-	for name, got := range map[string]*Config{
-		"current":  parsed(t, Loader{}, input+"      topic_map: "+mapping+"\n  routes: "+route),
-		"appended": parsed(t, Loader{}, input+"  doors:\n    mqtt: {routes: "+mapping+"}\n  lanes: "+route),
-		"dotted":   parsed(t, Loader{}, input+"sidecar.doors.mqtt.routes: "+mapping+"\nsidecar.lanes[0]: {topics: a, upstream: core}"),
-		"merged":   parsed(t, Loader{}, input+"      routes: "+mapping+"\n  routes: "+route+"\n  <<: {lanes: [], doors: {http: {listen: ''}}}"),
-		"flags":    parsed(t, Loader{Set: []string{"sidecar.doors.mqtt.routes=" + mapping, "sidecar={lanes: " + route + "}"}}, other),
-		"original variables": parsed(t, Loader{Environ: []string{
-			"SLUICE_SIDECAR_DOORS_MQTT_ROUTES=" + mapping, "SLUICE_SIDECAR_LANES=" + route}}, other),
-		"current variables": parsed(t, Loader{Environ: []string{
-			"SLUICE_SIDECAR_INPUTS_MQTT_TOPIC_MAP=" + mapping, "SLUICE_SIDECAR_ROUTES=" + route}}, other),
-	} {
-		if changes := Diff(want, got); len(changes)+len(got.Notes()) > 0 {
-			t.Errorf("%s: changes %v, notes %q", name, changes, got.Notes())
+const (
+	topicMap  = "[{filter: 'a/#', topic: a}]"
+	oneRoute  = "[{topics: [a], upstream: core}]"
+	mqttInput = "sidecar:\n  inputs:\n    mqtt:\n      listen: 127.0.0.1:1883\n"
+)
+
+// filesWithOldNames all mean the same. Each has the errors that it gets as a configuration file.
+var filesWithOldNames = map[string][]string{
+	"sidecar: {doors: {mqtt: {listen: 127.0.0.1:1883, routes: " + topicMap + "}}, lanes: " + oneRoute + "}": {
+		"a.yaml:1: sidecar.inputs: the key doors has been renamed; write inputs",
+		"a.yaml:1: sidecar.inputs.mqtt.topic_map: the key routes has been renamed; write topic_map",
+		"a.yaml:1: sidecar.routes: the key lanes has been renamed; write routes",
+	},
+	mqttInput + "  doors:\n    mqtt: {topic_map: " + topicMap + "}\n  lanes: " + oneRoute:                                    {"a.yaml:5: sidecar.inputs: the key doors", "a.yaml:7: sidecar.routes: the key lanes"},
+	mqttInput + "sidecar.doors.mqtt.routes: " + topicMap + "\nsidecar.lanes[0]: {topics: a, upstream: core}":                 {"write sidecar.inputs.mqtt.topic_map", "write sidecar.routes[0]"},
+	mqttInput + "      routes: " + topicMap + "\n  routes: " + oneRoute + "\n  <<: {lanes: [], doors: {http: {listen: ''}}}": {"write topic_map", "write routes", "write inputs"},
+}
+
+func wantProblems(t *testing.T, err error, want ...string) {
+	t.Helper()
+	problems, _ := errors.AsType[Problems](err)
+	for _, text := range want {
+		if len(problems) != len(want) || !strings.Contains(err.Error(), text) {
+			t.Errorf("got %v, want %d problems, one with %q", err, len(want), text)
 		}
 	}
-	checkErrors(t, "a.yaml", map[string]string{
-		other + "  lanes: " + route:                      "a.yaml:7: sidecar.routes: given twice, first on line 6; sidecar.lanes is another name",
-		input + "  doors: {mqtt: {listen: localhost:1}}": "a.yaml:5: sidecar.inputs.mqtt.listen: given twice, first on line 4",
-	})
+}
+
+func TestOldNameInAFileIsAnErrorThatGivesTheNewOne(t *testing.T) {
+	for text, want := range filesWithOldNames {
+		_, err := parseFile("a.yaml", text)
+		wantProblems(t, err, want...)
+	}
+	checkErrors(t, "a.yaml", map[string]string{"sidecar.doors.http.users=hunter2: 1": "write sidecar.inputs.http.users"})
+}
+
+func TestSavedFileMayHaveOldNames(t *testing.T) {
+	want := parsed(t, Loader{}, mqttInput+"      topic_map: "+topicMap+"\n  routes: "+oneRoute)
+	for text := range filesWithOldNames {
+		got := parsed(t, Loader{OldNames: true}, text)
+		if changes := Diff(want, got); len(changes)+len(got.Notes()) > 0 {
+			t.Errorf("%q: got the changes %v and the notes %q, want none", text, changes, got.Notes())
+		}
+	}
+}
+
+func TestOldNameInAFlagOrVariableIsAnErrorEvenBesideASavedFile(t *testing.T) {
+	for flag, want := range map[string]string{
+		"sidecar.lanes=" + oneRoute:              "--set: sidecar.routes: the key sidecar.lanes has been renamed; write sidecar.routes",
+		"sidecar={lanes: " + oneRoute + "}":      "write routes",
+		"sidecar.doors.http.listen=":             "write sidecar.inputs.http.listen",
+		"sidecar.inputs.mqtt.routes=" + topicMap: "write sidecar.inputs.mqtt.topic_map",
+	} {
+		_, err := Loader{Set: []string{flag}, OldNames: true}.Load()
+		wantProblems(t, err, want)
+	}
+	for variable, want := range map[string]string{
+		"SLUICE_SIDECAR_LANES=" + oneRoute:              "env SLUICE_SIDECAR_LANES: sidecar.routes: the variable has been renamed; write SLUICE_SIDECAR_ROUTES",
+		"SLUICE_SIDECAR={lanes: " + oneRoute + "}":      "write routes",
+		"SLUICE_SIDECAR_DOORS_HTTP_LISTEN=":             "write SLUICE_SIDECAR_INPUTS_HTTP_LISTEN",
+		"SLUICE_SIDECAR_DOORS_MQTT_ROUTES=" + topicMap:  "write SLUICE_SIDECAR_INPUTS_MQTT_TOPIC_MAP",
+		"SLUICE_SIDECAR_INPUTS_MQTT_ROUTES=" + topicMap: "write SLUICE_SIDECAR_INPUTS_MQTT_TOPIC_MAP",
+	} {
+		// A placeholder would excuse a variable that is merely unknown.
+		const file = "data: d${SLUICE_SIDECAR_DOORS_HTTP_LISTEN:-}"
+		_, err := Loader{File: "a.yaml", Environ: []string{variable}, OldNames: true}.Parse([]byte(file))
+		wantProblems(t, err, want)
+	}
 }
 
 func TestProgramsGetTheOriginalNamesAndPeopleTheCurrentOnes(t *testing.T) {
@@ -58,7 +97,7 @@ func TestProgramsGetTheOriginalNamesAndPeopleTheCurrentOnes(t *testing.T) {
 		}
 	}
 	refused, _ := errors.AsType[*RefusedError](CheckReload(before, c))
-	_, err := Loader{Set: []string{original + "=nowhere"}}.Load()
+	_, err := Loader{Set: []string{current + "=nowhere"}}.Load()
 	problems, _ := errors.AsType[Problems](err)
 	set := slices.IndexFunc(c.Settings(), func(s Setting) bool { return s.Origin.Source == FromSet })
 	for _, key := range []string{changes[0].Key, refused.Key, problems[0].Key, c.Settings()[set].Key} {
@@ -73,48 +112,4 @@ func TestProgramsGetTheOriginalNamesAndPeopleTheCurrentOnes(t *testing.T) {
 			t.Errorf("people read %s", text)
 		}
 	}
-}
-
-var portableOverlays = map[string]string{
-	"# routes\nsidecar:\n  routes: [] # inputs\n":                                  "# routes\nsidecar:\n  lanes: [] # inputs\n",
-	`{"sidecar": {"routes": [{"body": "é routes:"}], "inputs": {"http": {}}}}`:     `{"sidecar": {"lanes": [{"body": "é routes:"}], "doors": {"http": {}}}}`,
-	"sidecar.routes[0].topics: routes\n'sidecar.inputs.mqtt': {limits.bytes: 1}":   "sidecar.lanes[0].topics: routes\n'sidecar.doors.mqtt': {limits.bytes: 1}",
-	"x-a: &a {routes: []}\nsidecar: {<<: [*a], downlinks: {routes: {to: inputs}}}": "x-a: &a {lanes: []}\nsidecar: {<<: [*a], downlinks: {routes: {to: inputs}}}",
-	"sidecar: {downlinks: {a: {tags: all || {edge}}}, routes: []}":                 "sidecar: {downlinks: {a: {tags: all || {edge}}}, lanes: []}",
-	"sidecar: {lanes: []}": "sidecar: {lanes: []}",
-}
-
-func TestPortableOverlayChangesOnlyTheNamesOfKeys(t *testing.T) {
-	for written, want := range portableOverlays {
-		got, err := Overlay{Text: written}.Portable()
-		if err != nil || !strings.HasPrefix(got, want) {
-			t.Errorf("%q became %q: %v", written, got, err)
-		}
-		if back := (Overlay{Text: got}).AsWritten(); strings.TrimSpace(back) != strings.TrimSpace(written) {
-			t.Errorf("%q is shown as %q", written, back)
-		}
-	}
-	if got, err := (Overlay{Text: `sidecar: {"r\x6futes": []}`}).Portable(); err == nil {
-		t.Errorf("an earlier release would reject %q", got)
-	}
-}
-
-func FuzzPortableOverlay(f *testing.F) {
-	fixture.Slow(f)
-	for written := range portableOverlays {
-		f.Add(written)
-	}
-	const route = "sidecar:\n  routes:\n  - topics: a\n    upstream: core\n    body: "
-	f.Add(route + "|\n      a")
-	f.Add(route + "|+\n      a\n")
-	f.Fuzz(func(t *testing.T, written string) {
-		portable, err := Overlay{Text: written}.Portable()
-		want, _ := overlaid(written)
-		if err != nil || want == nil {
-			return
-		}
-		if got, err := overlaid(portable); got == nil || len(Diff(want, got)) > 0 {
-			t.Errorf("%q means something else than %q: %v", portable, written, err)
-		}
-	})
 }

@@ -29,36 +29,30 @@ type Overlay struct {
 const overlayKeys = "an overlay can set only log.level and, below sidecar, streams, removed_streams, routes, commands, downlinks, " +
 	"the limits of inputs other than syslog, and the rate, daily_budget, linger, fresh_share, profile and profiles of an upstream"
 
-// Check returns the Problems that the overlay would have at any edge.
+// Check returns the Problems of an overlay that is about to be rolled out: those that it would have at any edge, and old names of keys.
 func (o Overlay) Check() error {
-	_, err := o.keys()
-	return err
-}
-
-// keys returns the sorted keys that the overlay sets, and the error of Check.
-func (o Overlay) keys() ([]string, error) {
 	b, err := Loader{}.fileLayers(nil)
 	if err == nil {
-		err = b.overlay(o)
+		err = b.overlay(o, false)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	b.reportExpansions(false)
-	isDefault := func(key string) bool { return b.origins[key].Source == FromDefault }
-	return slices.DeleteFunc(sortedKeys(b.origins), isDefault), b.problems.err()
+	return b.problems.err()
 }
 
 // OverlayOmissions returns what this release has left out of a stored overlay. It is also among the Notes.
 func (c *Config) OverlayOmissions() []Problem { return c.omissions }
 
-func (b *layers) overlay(o Overlay) error {
+func (b *layers) overlay(o Overlay, oldNames bool) error {
 	if o.Text == "" {
 		return nil
 	}
 	s := b.newSource(Origin{Source: FromFile, Name: o.Name})
 	s.env = newEnvironment(nil)
 	s.env.overlay, s.streamsOnly, s.lenient = true, o.StreamsOnly, o.Stored
+	s.oldNames = oldNames
 	if err := b.load(rawbytes.Provider([]byte(o.Text)), s, s); err != nil {
 		return err
 	}

@@ -67,14 +67,14 @@ func TestStreamsOfAnOverlayOutlastTheirLocalRemoval(t *testing.T) {
 }
 
 var forbiddenOverlays = map[string]string{
-	"data: /tmp":                                  "can set only",
-	"sidecar.remote: manage":                      "can set only",
-	"reload: {window: 0s}":                        "can set only",
-	"sidecar: {doors: {http: {listen: ':80'}}}":   "can set only",
-	"sidecar.upstreams.core.namesrv: ['other:1']": "can set only",
+	"data: /tmp":                                                               "can set only",
+	"sidecar.remote: manage":                                                   "can set only",
+	"reload: {window: 0s}":                                                     "can set only",
+	"sidecar: {inputs: {http: {listen: ':80'}}}":                               "can set only",
+	"sidecar.upstreams.core.namesrv: ['other:1']":                              "can set only",
 	"x-a: &a {secret_key: x}\nsidecar: {upstreams: {core: {<<: *a}}}":          "can set only",
-	"sidecar: {lanes: [{topics: [a], upstream: core, body: '${SECRET}'}]}":     "cannot expand",
-	"sidecar: {lanes: [{topics: ['${env:SECRET}'], upstream: core}]}":          "cannot expand",
+	"sidecar: {routes: [{topics: [a], upstream: core, body: '${SECRET}'}]}":    "cannot expand",
+	"sidecar: {routes: [{topics: ['${env:SECRET}'], upstream: core}]}":         "cannot expand",
 	"sidecar: {downlinks: {commands: {tags: '${file:/etc/sluice/a.secret}'}}}": "cannot expand",
 }
 

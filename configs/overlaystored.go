@@ -1,57 +1,25 @@
 package configs
 
 import (
+	"cmp"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/sluicemq/sluice/internal/fleet/enroll"
-	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
-// An edge stores its overlay so that earlier releases start with it after a step back. All of them read the same field.
-// The first release with overlays does not start if sidecar, or a stream, has a key that it lacks. Of those there is
-// one, sidecar.commands, and the next release must not lose it. So the stored text has the downlink that it stands for.
+// This file reads the overlays that releases up to 0.0.2211 have rewritten for older edges. They stay in the
+// stores of edges and in the roll-outs of cores.
 
-// originalMark begins the first line of such a text, which quotes the overlay as it came from the core. Earlier releases
-// keep that line when they save the text again.
+// originalMark begins the first line of an edge's stored overlay if that line quotes the overlay as it came from the core.
+// The other lines are then ignored.
 const originalMark = "# Rewritten for earlier releases from "
 
-const commandsKey = "sidecar.commands"
-
-// StoredOverlay returns the text to store for the configuration's overlay, whose text is given. OverlayAsOrdered reverses it.
-func (c *Config) StoredOverlay(text string) string {
-	rewritten := c.withoutCommandsKey(text)
-	if rewritten == text && !strings.HasPrefix(text, originalMark) {
-		return text
-	}
-	return originalMark + strconv.QuoteToASCII(text) + "\n" + rewritten
-}
-
-func (c *Config) withoutCommandsKey(text string) string {
-	root, _ := parseYAML(text)
-	if root == nil || c.own == nil || c.own.given(commandsKey) { // the edge's own file needs the next release anyway
-		return text
-	}
-	edits := keyEdits(root, func(key string) string { return strings.Replace(key, commandsKey, commandsKey+"-", 1) })
-	if len(edits) == 0 {
-		return text
-	}
-	for _, e := range edits {
-		removeKey(root, e.key)
-	}
-	quotePlaceholders(root)
-	root.Content = append(root.Content, c.commandDownlinkKeys()...)
-	rewritten, err := yaml.Marshal(root)
-	if err != nil || (Overlay{Text: string(rewritten)}).Check() != nil {
-		return text
-	}
-	return string(rewritten)
-}
-
-// OverlayAsOrdered returns the overlay in a result of StoredOverlay.
+// OverlayAsOrdered returns the overlay in the text that an edge has stored.
 func OverlayAsOrdered(stored string) string {
 	line, _, _ := strings.Cut(stored, "\n")
 	quoted, rewritten := strings.CutPrefix(line, originalMark)
@@ -61,35 +29,79 @@ func OverlayAsOrdered(stored string) string {
 	return stored
 }
 
-// commandDownlinkKeys returns the keys and values that addCommandDownlink has added.
-func (c *Config) commandDownlinkKeys() (pairs []*yaml.Node) {
-	d := c.Sidecar.Downlinks[enroll.CommandTopic]
-	values := map[string]string{"upstream": d.Upstream, "from": d.From, "tags": d.Tags}
-	for _, name := range sortedKeys(values) {
-		if key := "sidecar.downlinks." + enroll.CommandTopic + "." + name; c.origins[key] == inferredOrigin {
-			value := &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: values[name]}
-			pairs = append(pairs, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, value)
+// StoredOverlay returns the text that an edge stores for an overlay. That is the overlay itself, unless OverlayAsOrdered
+// would mistake its first line for a quotation.
+func StoredOverlay(text string) string {
+	if !strings.HasPrefix(text, originalMark) {
+		return text
+	}
+	return originalMark + strconv.QuoteToASCII(text) + "\n"
+}
+
+// addedComments matches the lines that 'edge apply' of those releases has appended to the file of a roll-out.
+var addedComments = regexp.MustCompile(`(?m)^(# Sluice skips the edges whose release lacks: .*\n)?` +
+	`(# Sluice has given these keys the names that every release knows\.\n)?\z`)
+
+// RolloutFile returns the text of a roll-out as a file that can be applied again: with the current names of its keys,
+// and without addedComments. Other comments and line numbers stay as they are.
+func RolloutFile(text string) string {
+	text = addedComments.ReplaceAllString(text, "")
+	root, _ := parseYAML(text)
+	edits := keyEdits(root)
+	slices.SortFunc(edits, func(a, b keyEdit) int { return cmp.Compare(b.key.Column, a.key.Column) }) // an edit moves what follows it
+	lines := strings.SplitAfter(text, "\n")
+	for _, e := range edits {
+		if e.key.Line > len(lines) { // YAML has further line breaks; Overlay.Check names the key
+			continue
+		}
+		characters := strings.Split(lines[e.key.Line-1], "")
+		start := min(e.key.Column-1, len(characters))
+		before := strings.Join(characters[:start], "")
+		rest := strings.Join(characters[start:], "")
+		lines[e.key.Line-1] = before + strings.Replace(rest, e.key.Value, e.name, 1)
+	}
+	return strings.Join(lines, "")
+}
+
+// A keyEdit gives a key of a YAML document another name.
+type keyEdit struct {
+	key  *yaml.Node
+	name string
+}
+
+// keyEdits lists the keys of a document that have old names. It follows aliases and merge keys. root may be nil.
+func keyEdits(root *yaml.Node) []keyEdit {
+	var edits []keyEdit
+	visited := map[*yaml.Node]bool{}
+	var walk func(section string, y *yaml.Node)
+	walk = func(section string, y *yaml.Node) {
+		y = resolve(y)
+		if visited[y] || !hasRenamedKeys(section) {
+			return
+		}
+		visited[y] = true
+		for i, child := range y.Content {
+			switch {
+			case y.Kind == yaml.SequenceNode: // of merged mappings
+				walk(section, child)
+			case i%2 == 1:
+			case child.Value == mergeKey:
+				walk(section, y.Content[i+1])
+			default:
+				name := respell(section, child.Value)
+				if name != child.Value {
+					edits = append(edits, keyEdit{child, name})
+				}
+				walk(join(section, name), y.Content[i+1])
+			}
 		}
 	}
-	return pairs
+	if root != nil {
+		walk("", root)
+	}
+	return edits
 }
 
-// removeKey removes a key and its value from the mapping below y that has it.
-func removeKey(y, key *yaml.Node) {
-	if i := slices.Index(y.Content, key); i >= 0 {
-		y.Content = slices.Delete(y.Content, i, i+2)
-	}
-	for _, child := range y.Content {
-		removeKey(child, key)
-	}
-}
-
-// quotePlaceholders turns each bare {edge} below y into a text, because YAML would write it as a mapping.
-func quotePlaceholders(y *yaml.Node) {
-	if isEdgePlaceholder(y) {
-		y.Kind, y.Tag, y.Style, y.Value, y.Content = yaml.ScalarNode, "", yaml.DoubleQuotedStyle, identity.Placeholder, nil
-	}
-	for _, child := range y.Content {
-		quotePlaceholders(child)
-	}
+func hasRenamedKeys(section string) bool {
+	return section == "" || slices.ContainsFunc(keynames.Renames, func(r keynames.Rename) bool { return below(r.Current, section) })
 }

@@ -2,11 +2,7 @@ package configs
 
 import (
 	"slices"
-	"strings"
 	"testing"
-
-	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 const enrolledEdge = `
@@ -24,27 +20,27 @@ func enrolledWith(t *testing.T, o Overlay, set ...string) *Config {
 	return c
 }
 
-func TestStoredOverlayMeansTheSameWithoutTheKeyCommands(t *testing.T) {
-	fixture.Slow(t)
-	for _, text := range []string{
-		"sidecar:\n  commands: true\n",
-		"sidecar.commands: yes # for all\nlog.level: debug",
-		"{sidecar: {commands: true, streams: [{name: s, topics: ['a*'], ttl: 1h}]}}",
-		"x-on: &on {commands: true}\nsidecar: {<<: *on, downlinks: {commands: {ttl: 1m, tags: {edge}}}}",
-		"sidecar: {commands: true, downlinks: {orders: {upstream: hub, from: commands}}}",
-		"sidecar.commands: false",
-	} {
-		c := enrolledWith(t, Overlay{Text: text})
-		stored := c.StoredOverlay(text)
-		earlier := enrolledWith(t, Overlay{Text: stored})
-		changes := slices.DeleteFunc(Diff(c, earlier), func(change Change) bool { return change.Key == commandsKey })
-		if earlier.given(commandsKey) || len(changes) > 0 || OverlayAsOrdered(stored) != text {
-			t.Errorf("%q is stored as %q, with the changes %v", text, stored, changes)
-		}
+func TestOverlayThatAnEarlierEdgeHasRewrittenIsReadAsOrdered(t *testing.T) {
+	const stored = `# Rewritten for earlier releases from "sidecar:\n  commands: true\n"
+sidecar: {}
+sidecar.downlinks.commands.upstream: "hub"
+`
+	if got, want := OverlayAsOrdered(stored), "sidecar:\n  commands: true\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
-	for text, own := range map[string]string{"log.level: debug": "log.level=warn", "sidecar.commands: false": "sidecar.commands=true"} {
-		if stored := enrolledWith(t, Overlay{Text: text}, own).StoredOverlay(text); stored != text || OverlayAsOrdered(text) != text {
-			t.Errorf("%q is stored as %q", text, stored)
+	if got := OverlayAsOrdered(StoredOverlay(stored)); got != stored {
+		t.Errorf("an overlay with that first line is read back as %q, want %q", got, stored)
+	}
+}
+
+func TestOnlyANewOverlayNeedsTheCurrentNames(t *testing.T) {
+	const text = "sidecar: {doors.http.limits.messages: 7, lanes: [{topics: [a], upstream: hub}]}"
+	wantProblems(t, Overlay{Text: text}.Check(), "write inputs.http.limits.messages", "write routes")
+	want := enrolledWith(t, Overlay{Text: "sidecar: {inputs.http.limits.messages: 7, routes: [{topics: [a], upstream: hub}]}"})
+	for _, o := range []Overlay{{Text: text, Stored: true}, {Text: text, Fresh: true}} {
+		got := enrolledWith(t, o)
+		if changes := Diff(want, got); len(changes)+len(got.OverlayOmissions()) > 0 {
+			t.Errorf("%+v: got the changes %v and the omissions %v, want none", o, changes, got.OverlayOmissions())
 		}
 	}
 }
@@ -67,49 +63,24 @@ sidecar:
 	}
 }
 
-func TestPortableNamesTheKeysThatAReleaseLacks(t *testing.T) {
-	for text, want := range map[string]string{
-		"log.level: debug\n":                                              "",
-		"sidecar: {commands: true, routes: []}\n":                         "sidecar.commands",
-		"sidecar.downlinks.d: {upstream: hub, from: a, add_prefix: x/}\n": "sidecar.downlinks.d.add_prefix",
+func TestRolloutOfAnEarlierCoreIsPrintedWithTheCurrentNames(t *testing.T) {
+	const (
+		newer     = "# Sluice skips the edges whose release lacks: sidecar.commands\n"
+		respelled = "# Sluice has given these keys the names that every release knows.\n"
+	)
+	for stored, want := range map[string]string{
+		"# lanes\nsidecar:\n  lanes: [] # doors\n" + respelled:                      "# lanes\nsidecar:\n  routes: [] # doors\n",
+		"sidecar: {commands: true, lanes: []}\n" + newer + respelled:                "sidecar: {commands: true, routes: []}\n",
+		"sidecar.commands: true\n" + newer:                                          "sidecar.commands: true\n",
+		`{"sidecar": {"lanes": [{"body": "é lanes:"}], "doors": {"http": {}}}}`:     `{"sidecar": {"routes": [{"body": "é lanes:"}], "inputs": {"http": {}}}}`,
+		"sidecar.lanes[0].topics: lanes\n'sidecar.doors.mqtt': {limits.bytes: 1}":   "sidecar.routes[0].topics: lanes\n'sidecar.inputs.mqtt': {limits.bytes: 1}",
+		"x-a: &a {lanes: []}\nsidecar: {<<: [*a], downlinks: {lanes: {to: doors}}}": "x-a: &a {routes: []}\nsidecar: {<<: [*a], downlinks: {lanes: {to: doors}}}",
+		"sidecar: {downlinks: {a: {tags: all || {edge}}}, lanes: []}":               "sidecar: {downlinks: {a: {tags: all || {edge}}}, routes: []}",
+		"sidecar: {routes: []}\n":                                                   "sidecar: {routes: []}\n",
 	} {
-		portable, err := Overlay{Text: text}.Portable()
-		must(t, err)
-		if _, got := keynames.CutNewer(portable); got != want || (Overlay{Text: portable}).AsWritten() != text {
-			t.Errorf("%q becomes %q", text, portable)
+		got := RolloutFile(stored)
+		if err := (Overlay{Text: got}).Check(); got != want || err != nil {
+			t.Errorf("%q: got %q with the problems %v, want %q", stored, got, err, want)
 		}
-	}
-	edited := "log.level: debug\n" + keynames.NewerComment([]string{commandsKey})
-	if portable, err := (Overlay{Text: edited}).Portable(); err != nil || strings.Contains(portable, "#") {
-		t.Errorf("a comment that is no longer true stays: %q, %v", portable, err)
-	}
-}
-
-func FuzzStoredOverlay(f *testing.F) {
-	f.Add("x-on: &on {commands: true}\nsidecar: {<<: *on, downlinks: {commands: {ttl: 1m}}}")
-	f.Add(originalMark + `"sidecar.commands: true"` + "\nlog.level: debug")
-	f.Fuzz(func(t *testing.T, text string) {
-		c, err := Loader{Overlay: Overlay{Name: "overlay 1", Text: text}}.Parse([]byte(enrolledEdge))
-		if err != nil {
-			return
-		}
-		if stored := c.StoredOverlay(text); OverlayAsOrdered(stored) != text {
-			t.Errorf("%q is stored as %q", text, stored)
-		}
-	})
-}
-
-// TestOverlayHasNoKeyThatReleasesCouldLackUnnoticed fails when an overlay gains a key. Roll-outs must then skip the edges
-// without it, and earlier releases must start with the stored text; see keynames.Newer.
-func TestOverlayHasNoKeyThatReleasesCouldLackUnnoticed(t *testing.T) {
-	const known = 73
-	var keys []string
-	for _, d := range allDeclarations() {
-		if d.overlay {
-			keys = append(keys, d.path)
-		}
-	}
-	if len(keys) != known {
-		t.Errorf("an overlay can set %d keys, want %d: %q", len(keys), known, keys)
 	}
 }

@@ -32,6 +32,7 @@ type source struct {
 
 	streamsOnly        bool // see Overlay
 	lenient            bool // see Overlay.Stored
+	oldNames           bool // renamed keys may have their original names
 	env                *environment
 	expansions         map[string]expansion
 	values, valueBytes int // read so far

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 const nats = "sidecar.upstreams={jet: {kind: nats, url: 'nats://h:4222', stream: EDGE}}"
@@ -203,7 +204,7 @@ func TestShowReadsBack(t *testing.T) {
 	var set []string
 	for _, s := range c.Settings() {
 		if !strings.Contains(s.Key, "[") {
-			set = append(set, s.Key+"="+strings.Trim(s.Value, `"`))
+			set = append(set, keynames.Current(s.Key)+"="+strings.Trim(s.Value, `"`))
 		}
 	}
 	if changed := Diff(c, load(t, Loader{Set: set})); len(changed) > 0 {

@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 const mergeKey = "<<"
@@ -64,7 +62,7 @@ func (s *source) flatten(key string, root *yaml.Node) []member {
 			for i := 0; i+1 < len(y.Content) && s.proceed(0); i += 2 {
 				m := member{y.Content[i].Value, resolve(y.Content[i+1]), y.Content[i].Line, y != root}
 				written := m.name
-				m.name = respell(keynames.Current, key, written)
+				m.name = s.currentName(key, written, m.line)
 				switch first, twice := lines[written]; {
 				case m.name == mergeKey:
 					merged = append(merged, m.value)
@@ -109,7 +107,7 @@ func splitKey(n *node, m member) (head, rest string) {
 // combine joins the mappings that several dotted keys, or the two names of a key, contribute to one section.
 func (s *source) combine(key string, parts []member) *yaml.Node {
 	if first, second := parts[0], parts[1]; first.value.Kind != yaml.MappingNode && second.value.Kind == first.value.Kind && !isNull(first.value) {
-		s.problem(key, second.line, "given twice, first on line %d; %s is another name for it", first.line, keynames.Original(key))
+		s.problem(key, second.line, "given twice, first on line %d", first.line)
 		return first.value
 	}
 	combined := &yaml.Node{Kind: yaml.MappingNode, Tag: combinedTag, Line: parts[0].line}
@@ -125,11 +123,6 @@ func (s *source) combine(key string, parts []member) *yaml.Node {
 		}
 	}
 	return combined
-}
-
-// respell converts a name, which may be dotted, of a key in a section.
-func respell(convert func(key string) string, section, name string) string {
-	return strings.TrimPrefix(convert(join(section, name)), join(convert(section), ""))
 }
 
 func yamlPair(name string, m member) []*yaml.Node {

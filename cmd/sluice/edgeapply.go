@@ -105,7 +105,7 @@ func readOverlay(file string) (string, error) {
 	if strings.TrimSpace(string(text)) == "" {
 		return "", fmt.Errorf("%s is empty; for an overlay that sets nothing, write {}", file)
 	}
-	return configs.Overlay{Name: file, Text: string(text)}.Portable()
+	return string(text), configs.Overlay{Name: file, Text: string(text)}.Check()
 }
 
 func newEdgeRollback(s streams) *cobra.Command {

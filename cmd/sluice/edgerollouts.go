@@ -143,7 +143,7 @@ if its release lacks a key of the file. The counts are those of today, so a repl
 			if one == nil || one.Text == "" && !*asJSON {
 				return fmt.Errorf("the core has no file of version %q; see 'sluice edge rollouts'", args[0])
 			}
-			one.Text = configs.Overlay{Text: one.Text}.AsWritten()
+			one.Text = configs.RolloutFile(one.Text)
 			return printText(cmd, *asJSON, view.rollouts.Progress(one, view.edges), func(p fleet.Progress) string { return p.Text })
 		}
 		var all []fleet.Progress

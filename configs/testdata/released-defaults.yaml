@@ -54,7 +54,7 @@ sidecar:
   store: {dir: "", segment: 64MiB, max_bytes: 10GiB, max_age: 72h, topic_max_age: [], min_free: 0, max_used: 0, record_crc: true, index: true}
   max_message: 4MiB
   default_queues: 4
-  doors:
+  inputs:
     rocketmq:
       listen: 127.0.0.1:9800
       advertise: ""
@@ -72,7 +72,7 @@ sidecar:
     mqtt:
       listen: ""
       tls: {cert: "", key: ""}
-      routes: [{filter: "#", topic: mqtt}]
+      topic_map: [{filter: "#", topic: mqtt}]
       feeds: []
       max_packet: 1MiB
       max_connections: 1024
@@ -104,5 +104,5 @@ sidecar:
   downlinks: {}
   upstreams:
     core: {kind: rocketmq, namesrv: [127.0.0.1:9876]}
-  lanes:
+  routes:
     - {topics: ["*"], upstream: core}

@@ -89,6 +89,41 @@ func TestOverlayWithRenamedKeysReachesAReleasedEdge(t *testing.T) {
 	})
 }
 
+// TestOverlayWithOldKeyNamesUpgrade continues a roll-out that a released core and edge have stored with the old names.
+func TestOverlayWithOldKeyNamesUpgrade(t *testing.T) {
+	t.Parallel()
+	const overlay = "sidecar:\n  inputs: {http: {limits: {messages: 77}}}\n  routes: [{topics: [readings], upstream: hub, set: [site=a]}]\n"
+	eachRelease(t, since(fourthRelease), func(t *testing.T, released *version) {
+		c := startGatewayCore(t, released)
+		e := c.enrollManaged(released, "shop-1")
+		offline := c.enrollManaged(released, "shop-2")
+		e.start(released)
+		c.awaitListed(released, `shop-1 +online `)
+		written := overlay
+		if !released.includes(fifthRelease) {
+			written = toOldKeys.Replace(overlay)
+		}
+		c.apply(released, written)
+		version := c.rollouts(released)[0].Version
+		e.Stop()
+		c.Stop()
+
+		// One edge has the overlay from its store, and the other gets it from the core's.
+		c.start(current)
+		c.awaitRoutes("readings")
+		e.start(current)
+		offline.start(current)
+		for _, id := range []string{"shop-1", "shop-2"} {
+			c.awaitListed(current, id+` +online .*  `+version)
+			c.expectRemoteCommands(current, id, "http.limits.messages: 77")
+			c.expectRemoteCommands(current, id, "set: [site=a]")
+		}
+		if got := current.run(t, "edge", "rollouts", version, "-c", c.config); got != overlay {
+			t.Errorf("the roll-out's file is %q, want %q", got, overlay)
+		}
+	})
+}
+
 // budgetOverlay returns an overlay that sets the daily budget, in MiB.
 func budgetOverlay(budget int) string {
 	return fmt.Sprintf("# A budget for the link.\nsidecar: {upstreams: {hub: {daily_budget: %dMiB}}}\n", budget)

@@ -26,7 +26,7 @@ const OverlayFile = "lanes/overlay.json"
 // and an overlay that kills the process is not tried forever.
 type savedOverlay struct {
 	Version  fleet.Version  `json:"version"`
-	Text     string         `json:"text"` // see configs.Config.StoredOverlay
+	Text     string         `json:"text"` // see configs.StoredOverlay
 	Previous fleet.Version  `json:"previous"`
 	Decision fleet.Decision `json:"decision,omitzero"`
 	Base     string         `json:"base,omitempty"` // see configs.Overlay
@@ -56,15 +56,11 @@ func readOverlay(c *configs.Config, storeDir string, fsys segment.FS) (configs.O
 	return overlay, err
 }
 
-// upgradeSaved gives an overlay that an earlier release has saved its base, and the text for a step back.
+// upgradeSaved gives an overlay that an earlier release has saved its base.
 func (o *Overlays) upgradeSaved() {
-	saved, c := *o.saved.Load(), o.agent.config.Load()
+	saved := *o.saved.Load()
 	next := saved
-	next.Base = cmp.Or(saved.Base, c.OverlayBase())
-	// Only an overlay that is in force as a whole can be rewritten.
-	if o.agent.overlayError.Load() == nil && fleet.Mode(c.Sidecar.Remote) != fleet.Off {
-		next.Text = c.StoredOverlay(configs.OverlayAsOrdered(saved.Text))
-	}
+	next.Base = cmp.Or(saved.Base, o.agent.config.Load().OverlayBase())
 	if next != saved {
 		o.save(next)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/reload"
+	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
@@ -145,7 +146,7 @@ func (o *Overlays) try(ctx context.Context, order fleet.Order) (failure error) {
 		defer wake.Sleep(ctx, fleet.TrialPoll)
 	case err == nil:
 		c := o.agent.config.Load()
-		saved = savedOverlay{Version: order.To, Text: c.StoredOverlay(order.Text), Previous: saved.Version, Decision: decision, Base: c.OverlayBase()}
+		saved = savedOverlay{Version: order.To, Text: configs.StoredOverlay(order.Text), Previous: saved.Version, Decision: decision, Base: c.OverlayBase()}
 		o.agent.overlayError.Store(nil)
 		log.Info("the overlay from the core is in force", "version", order.To)
 	case o.failures[limit] >= limit, saved.Attempts >= maxAttempts:

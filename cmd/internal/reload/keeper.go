@@ -87,8 +87,10 @@ func (r *Reloader) keepReplication() {
 	}
 }
 
-// withOverrides returns a loader that applies the key=value settings last.
-func withOverrides(l configs.Loader, settings []string) configs.Loader {
+// forAcceptedText returns the loader for a text that is running or was last good. It applies the key=value settings
+// last. An earlier release may have accepted the text, so its keys may have their old names.
+func forAcceptedText(l configs.Loader, settings []string) configs.Loader {
 	l.Set = slices.Concat(l.Set, settings)
+	l.OldNames = true
 	return l
 }

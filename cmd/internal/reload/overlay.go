@@ -35,7 +35,7 @@ func (r *Reloader) SetOverlay(step OverlayStep) (Outcome, error) {
 	if step.Check == nil && step.Overlay == r.running.overlay {
 		return Outcome{}, nil
 	}
-	good, l := r.running, withOverrides(r.loader, r.running.config.ReplicationOverrides())
+	good, l := r.running, forAcceptedText(r.loader, r.running.config.ReplicationOverrides())
 	l.Overlay = step.Overlay
 	l.Overlay.Fresh = step.Check != nil
 	l.Overlay.Base = cmp.Or(step.Overlay.Base, good.overlay.Base) // a new overlay may hide the same edits

@@ -238,6 +238,44 @@ func TestAStartWithABadFileTakesTheLastGoodOne(t *testing.T) {
 	}
 }
 
+// After an upgrade, both the file and the last good configuration may have a key that has been renamed.
+func TestAFileWithAnOldKeyRunsOnlyAsTheLastGoodOne(t *testing.T) {
+	token := filepath.Join(t.TempDir(), "token")
+	replace(t, token, "one")
+	current := leadingTo(`a, token: "${file:`+token+`}"`) + "sidecar.routes: [{topics: [t], upstream: core}]\n"
+	old := strings.Replace(current, "routes", "lanes", 1)
+	o := newSite(t, current).options
+	must(t, openKeeper(o.LastGood).write(kept{Text: []byte(old)}))
+	replace(t, o.Loader.File, old)
+	const advice = "write sidecar.routes"
+	if _, err := Open(Options{Loader: o.Loader}); err == nil || !strings.Contains(err.Error(), advice) {
+		t.Errorf("without a last good configuration: got %v, want %q", err, advice)
+	}
+
+	// Overlays and new secrets apply on top of the saved text, but the file stays rejected.
+	s := start(t, o)
+	_, err := s.SetOverlay(OverlayStep{Overlay: configs.Overlay{Name: "overlay 1", Text: "sidecar.streams: [{name: s, topics: [t]}]"}})
+	must(t, err)
+	replace(t, token, "another")
+	_, err = s.Reload(t.Context(), nil)
+	for _, got := range []error{err, start(t, o).Trouble()} {
+		if got == nil || !strings.Contains(got.Error(), advice) {
+			t.Errorf("got %v, want %q", got, advice)
+		}
+	}
+	if c := s.Config(); c.Sidecar.Lanes[0].Topics[0] != "t" || len(c.Sidecar.Streams) != 1 || core(c).Token != "another" {
+		t.Errorf("got the routes %v, the streams %v and the token %q; want t, s and another", c.Sidecar.Lanes, c.Sidecar.Streams, core(c).Token)
+	}
+
+	replace(t, o.Loader.File, current)
+	_, err = s.Reload(t.Context(), nil)
+	must(t, err)
+	s.want("a", false)
+	if got := openKeeper(o.LastGood).kept.Text; string(got) != current {
+		t.Errorf("the last good configuration is %q, want %q", got, current)
+	}
+}
+
 func TestSecretsRotateWhileTheFileIsRefused(t *testing.T) {
 	fixture.Slow(t)
 	token := filepath.Join(t.TempDir(), "token")

@@ -91,7 +91,7 @@ func Open(o Options) (*Reloader, error) {
 		reason = r.keeper.objection(text)
 	}
 	if good := r.keeper.kept.Text; reason != nil && len(good) > 0 {
-		if c, err := withOverrides(o.Loader, r.keeper.kept.Replication).Parse(good); err == nil {
+		if c, err := forAcceptedText(o.Loader, r.keeper.kept.Replication).Parse(good); err == nil {
 			if conflict := o.Loader.CheckFallback(text, c); conflict != nil {
 				return nil, errors.Join(reason, conflict)
 			}
@@ -187,7 +187,7 @@ func (r *Reloader) refreshLocked() {
 		r.secrets.Store(nil)
 		return
 	}
-	next, plan, err := r.planLocked(withOverrides(r.loader, r.running.config.ReplicationOverrides()), r.running.text)
+	next, plan, err := r.planLocked(forAcceptedText(r.loader, r.running.config.ReplicationOverrides()), r.running.text)
 	if err == nil {
 		err = r.applyLocked(next, r.process.Apply)
 	}

@@ -1,7 +1,7 @@
 // Package keynames converts between the current and the original names of configuration keys.
 //
-// People read the current names, and may write either. Programs get the original ones, in JSON, in the fields of
-// the Go API and on the wire, because they compare keys as strings.
+// People read and write the current names. Programs get the original ones, in JSON, in the fields of the Go API and
+// on the wire, because they compare keys as strings. Stored overlays and a last good configuration may have either.
 package keynames
 
 import (
