@@ -228,13 +228,12 @@ func (r *brokerConfReader) setAlias(key string, p javaprops.Property) {
 	}
 }
 
-// setPath keeps using a directory whose name has the backslashes as written. The first release did
-// not read them as escapes, and another directory would not have its messages.
+// setPath rejects a path if a directory has its backslashes as written. That may be a store of 0.0.589, which did
+// not read them as escapes, and another directory would lack its messages.
 func (r *brokerConfReader) setPath(key string, p javaprops.Property) {
 	switch written := strings.TrimSpace(p.RawValue); {
 	case written != p.Value && isDirectory(written):
-		r.note(p, "names an existing directory with backslashes, so they are not read as escapes; double them")
-		r.set(key, written, p.Line)
+		r.problem(p.Key, p.Line, "names an existing directory with backslashes, which Java reads as escapes; double them")
 	case strings.ContainsFunc(p.Value, unicode.IsControl):
 		r.problem(p.Key, p.Line, "Java reads a backslash as an escape, which gives the path %q; separate directories with /", p.Value)
 	default:
@@ -254,9 +253,9 @@ func (r *brokerConfReader) setLogin(key string, p javaprops.Property, userField,
 	}
 	var fields map[string]string
 	err := json.Unmarshal([]byte(object), &fields)
-	if err != nil { // the first release needed no doubled backslashes
-		written := p.RawValue
-		err = json.Unmarshal([]byte(written), &fields)
+	if err != nil && strings.Contains(p.RawValue, `\`) {
+		r.problem(p.Key, p.Line, "is not JSON after Java has read its backslashes as escapes; double them")
+		return
 	}
 	user, password := fields[userField], fields[passwordField]
 	if err != nil || user == "" || password == "" {
@@ -302,7 +301,7 @@ func (r *brokerConfReader) checkStorePaths() {
 		switch path, e := r.env.expandValue(r.schema.lookup(key), p.Value); {
 		case e.err != nil:
 			r.problem(name, p.Line, "%s", e.err)
-		case root == "" || filepath.Clean(path) != filepath.Join(root, dir) && filepath.Clean(p.Value) != filepath.Join(root, dir):
+		case root == "" || filepath.Clean(path) != filepath.Join(root, dir):
 			r.problem(name, p.Line, "Sluice keeps a store in one directory: move this one to %s of storePathRootDir and leave the property out", dir)
 		}
 	}

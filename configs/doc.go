@@ -98,7 +98,7 @@
 // selects the broker role alone. `sluice config show -c broker.conf` shows the resulting keys.
 //
 //   - The syntax is that of Java properties. Quotes and trailing comments would be part of the value, so Sluice reports
-//     them. A backslash escapes, except in the name of an existing store directory. Invalid UTF-8 is read as Latin-1.
+//     them. A backslash escapes, so double it in a path or a password. Invalid UTF-8 is read as Latin-1.
 //   - Booleans are `true` or `false`. `yes` is rejected, because Apache's broker reads it as false.
 //   - Without `namesrvAddr`, the variable `NAMESRV_ADDR` applies. It has no effect on a YAML configuration.
 //   - Without `brokerIP1` or `bindAddress`, the broker listens on 127.0.0.1 only. In either format, Sluice warns when a

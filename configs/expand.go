@@ -71,9 +71,9 @@ func (e *environment) expandValue(n *node, raw string) (value string, result exp
 	if n.format == formatPath && result.err == nil {
 		value, result.err = e.expandPaths(n, value)
 	}
-	// The first release did not expand paths. Switching directories would abandon its stored messages.
+	// Such a directory may be a store of 0.0.589, which did not expand paths. The expanded path would lack its messages.
 	if n.format == formatPath && value != raw && isDirectory(raw) {
-		return raw, expansion{warning: fmt.Sprintf("using the existing directory that is literally named %q; to use the expanded path, stop Sluice and move the directory there", raw)}
+		return raw, expansion{err: fmt.Errorf("a directory is literally named %q, but ~ and ${…} are expanded; stop Sluice, and move that directory to the expanded path", raw)}
 	}
 	if n.file && value != "" {
 		result.file = lookAt(value)

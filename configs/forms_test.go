@@ -98,14 +98,13 @@ func TestPlaceholders(t *testing.T) {
 	})
 }
 
-func TestUnexpandedDirectoryOfAnEarlierReleaseStaysInUse(t *testing.T) {
+func TestDirectoryWithAnUnexpandedNameIsNotAbandoned(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, dir := range []string{"~/edge", "${UNSET}/edge"} {
+	for _, dir := range []string{"~/edge", "${HUB}/edge", "${UNSET}/edge"} {
 		must(t, os.MkdirAll(dir, 0o700))
-		c, err := parseFile("a.yaml", "data: "+dir)
-		must(t, err)
-		if c.Data != dir || len(c.Notes()) != 1 {
-			t.Errorf("data %q, notes %q", c.Data, c.Notes())
+		checkErrors(t, "a.yaml", map[string]string{"data: " + dir: "move that directory"})
+		if data, err := DataOf(write(t, "data: "+dir)); err == nil {
+			t.Errorf("%s: commands would use %s, want an error", dir, data)
 		}
 	}
 }
@@ -213,7 +212,7 @@ func TestBrokerConfForms(t *testing.T) {
 		{"flushDiskType=async_flush", "broker.flush", "async"},
 		{"storePathRootDir=~/s\nstorePathIndex=${HOME}/s/index", "broker.store.dir", "/home/u/s"},
 		{`initAuthenticationUser={"username":"u","password":"${PW}"}`, "access.admin.password", awkward},
-		{`initAuthenticationUser={"username":"u","password":"a\"b"}`, "access.admin.password", `a"b`},
+		{`initAuthenticationUser={"username":"u","password":"a\\"b"}`, "access.admin.password", `a"b`},
 		{"initAuthenticationUser=${LOGIN}", "access.admin.password", "${N}"},
 	}, "NAMESRV_ADDR=a:1;b:2")
 	checkForms(t, "a.yaml", []form{{"{}", "broker.namesrv", "[127.0.0.1:9876]"}}, "NAMESRV_ADDR=a:1")
@@ -229,15 +228,17 @@ func TestBrokerConfForms(t *testing.T) {
 		`<?xml version="1.0"?>`:                    "no broker property",
 		"\x1f\x8b\x08\x00":                         "binary",
 		"brokerId=0 # master":                      "trailing comment",
-		`storePathRootDir=C:\users`:                "four hexadecimal digits",
-		"brokerIP1=${UNSET}":                       "UNSET is not set",
+		`initAuthenticationUser={"username":"u","password":"hunter2\"b"}`: "double them",
+		`storePathRootDir=C:\users`:                                       "four hexadecimal digits",
+		"brokerIP1=${UNSET}":                                              "UNSET is not set",
 	})
 }
 
-func TestStoreWithBackslashesInItsNameIsKept(t *testing.T) {
+func TestStoreWithBackslashesInItsNameNeedsThemDoubled(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), `D:\rocketmq\store`)
 	must(t, os.Mkdir(dir, 0o700))
-	checkForms(t, "a.conf", []form{{"storePathRootDir=" + dir, "broker.store.dir", dir}})
+	checkErrors(t, "a.conf", map[string]string{"storePathRootDir=" + dir: "double them"})
+	checkForms(t, "a.conf", []form{{"storePathRootDir=" + strings.ReplaceAll(dir, `\`, `\\`), "broker.store.dir", dir}})
 }
 
 func TestWarnings(t *testing.T) {
