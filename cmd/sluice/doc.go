@@ -20,7 +20,7 @@
 //
 // Durations accept days of 24 hours, as in `7d` or `1d12h`. `--from`, `--to`, `--since` and `--until` all take the same positions and times.
 //
-// `--send` and `--consume` name the rights of users and of edges. `edge token` and `edge update` also accept them as `--topics` and `--receive`.
+// `--send` and `--consume` name the rights of users and of edges.
 //
 // # Confirmation
 //
@@ -57,6 +57,5 @@
 // `cluster`, `topic`, `group`, `user`, `acl` and `edge` use every master that the name server knows. If one fails, or a
 // broker name has none, they name it and exit with 1.
 //
-// The TLS flags apply to name servers and brokers, but not to unix sockets. A client key must be unencrypted. The
-// spellings `--tlsca`, `--tlscert`, `--tlskey` and `--tlsinsecure` work too.
+// The TLS flags apply to name servers and brokers, but not to unix sockets. A client key must be unencrypted.
 package main

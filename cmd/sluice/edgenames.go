@@ -16,20 +16,18 @@ func acceptEdgeFlag(cmd *cobra.Command) {
 	case cmd.Flag("id") != nil:
 		addFlagAlias(cmd, "id", "edge")
 	case strings.HasPrefix(arguments, "ID"), arguments == "[PATTERN]":
-		addEdgeArgumentFlags(cmd)
+		addEdgeArgumentFlag(cmd)
 	}
 }
 
-// addEdgeArgumentFlags adds the hidden flags --edge, --edges and --id, whose values count as arguments.
-func addEdgeArgumentFlags(cmd *cobra.Command) {
+// addEdgeArgumentFlag adds the hidden flag --edge, whose values count as arguments.
+func addEdgeArgumentFlag(cmd *cobra.Command) {
 	var ids []string
-	for _, name := range []string{"edge", "edges", "id"} {
-		cmd.Flags().Func(name, "the same as the argument", func(list string) error {
-			ids = append(ids, strings.Split(list, ",")...)
-			return nil
-		})
-		cmd.Flag(name).Hidden = true
-	}
+	cmd.Flags().Func("edge", "the same as the argument", func(list string) error {
+		ids = append(ids, strings.Split(list, ",")...)
+		return nil
+	})
+	cmd.Flag("edge").Hidden = true
 	check, run := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error { return check(cmd, slices.Concat(ids, args)) }
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return run(cmd, slices.Concat(ids, args)) }

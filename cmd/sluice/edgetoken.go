@@ -38,7 +38,6 @@ host is connected. 'sluice edge update' changes the rights after the join.`,
 	durationVar(cmd, &lifetime, "expires", 24*time.Hour, "how long hosts may join with it")
 	cmd.Flags().StringSliceVar(&claims.Send, "send", enroll.DefaultSend(), "the `TOPICS` that the edges may send to")
 	cmd.Flags().StringSliceVar(&claims.Receive, "consume", enroll.DefaultReceive(), "the `TOPICS` that their downlinks may consume")
-	addRightsAliases(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case claims.Uses < 1 || lifetime <= 0:

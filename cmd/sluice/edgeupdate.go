@@ -36,7 +36,6 @@ excludes it. Messages that an edge may not send, or not yet, wait in its spool.`
 	var u enroll.Update
 	cmd.Flags().StringSliceVar(&u.Send, "send", nil, "the `TOPICS` that the edges may send to; '' for none")
 	cmd.Flags().StringSliceVar(&u.Receive, "consume", nil, "the `TOPICS` that their downlinks may consume; '' for none")
-	addRightsAliases(cmd)
 	cmd.Flags().Func("rate", "the `BYTES` per second that each edge may send, such as 64KiB; 0 removes the limit", func(text string) error {
 		size, err := configs.ParseSize(strings.TrimSuffix(text, "/s"))
 		u.Rate = new(int64(size))
@@ -65,12 +64,6 @@ excludes it. Messages that an edge may not send, or not yet, wait in its spool.`
 		})
 	}
 	return cmd
-}
-
-// addRightsAliases accepts the names that an edge's rights have in JSON as flags too.
-func addRightsAliases(cmd *cobra.Command) {
-	addFlagAlias(cmd, "send", "topics")
-	addFlagAlias(cmd, "consume", "receive")
 }
 
 // edgeRights is the outcome of 'edge update' for one edge.

@@ -22,10 +22,10 @@ func TestEdgeUpdateChangesOnlyWhatItNames(t *testing.T) {
 		t.Helper()
 		call(t, nil, slices.Concat([]string{"edge"}, args, []string{"-c", core})...).want(t, code, text)
 	}
-	edge(exitOK, "sluice edge update shop-1 --send '*,!sales'", "token", "--receive", "sales")
-	edge(exitOK, "logs-shop-2", "update", "shop-1", "--edge", "shop-2", "--topics", "sales", "--send", "logs-{edge}", "--rate", "64KiB")
-	edge(exitOK, "a,b", "update", "--edges", "*-2", "--consume", "a", "--receive", "b")
-	edge(exitOK, "unlimited", "update", "shop-2", "--receive", "", "--rate", "0")
+	edge(exitOK, "sluice edge update shop-1 --send '*,!sales'", "token", "--consume", "sales")
+	edge(exitOK, "logs-shop-2", "update", "shop-1", "--edge", "shop-2", "--send", "sales", "--send", "logs-{edge}", "--rate", "64KiB")
+	edge(exitOK, "a,b", "update", "--edge", "*-2", "--consume", "a", "--consume", "b")
+	edge(exitOK, "unlimited", "update", "shop-2", "--consume", "", "--rate", "0")
 	edge(exitFailure, `matches "plant-*"`, "update", "plant-*", "--rate", "1MB")
 	for _, command := range []string{"status", "logs", "list", "forget", "revoke"} {
 		edge(exitFailure, "nosuch", command, "nosuch")
@@ -36,7 +36,7 @@ func TestEdgeUpdateChangesOnlyWhatItNames(t *testing.T) {
 	edge(exitUsage, "--id is empty", "token", "--edge", "")
 	edge(exitUsage, "", "update", "office")
 	edge(exitUsage, "not a size", "update", "office", "--rate", "-1")
-	edge(exitUsage, "no topic", "update", "office", "--topics", "a*b")
+	edge(exitUsage, "no topic", "update", "office", "--send", "a*b")
 	want := regexp.MustCompile(`\noffice +\* +commands,commands-office +unlimited\n` +
 		`shop-1 +sales,logs-shop-1 +commands,commands-shop-1 +64KiB/s\nshop-2 +sales,logs-shop-2 +- +unlimited\n$`)
 	if out := call(t, nil, "edge", "list", "--rights", "-c", core).out; !want.MatchString(out) {
@@ -62,7 +62,7 @@ func TestReplacedHostKeepsTheRightsOfItsID(t *testing.T) {
 	join(tokenOf(t, core, "--id", "a"), "a").want(t, exitOK)
 	wantRights(`a +sales +prices `)
 
-	widening := call(t, nil, "edge", "token", "--id", "a", "--topics", "*", "-c", core)
+	widening := call(t, nil, "edge", "token", "--id", "a", "--send", "*", "-c", core)
 	widening.want(t, exitOK, "from --send 'sales' to --send '*'")
 	join(widening.out, "a").want(t, exitOK)
 	wantRights(`a +\* +prices `)

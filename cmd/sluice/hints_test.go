@@ -77,6 +77,24 @@ func TestEveryCommandHintExists(t *testing.T) {
 	}
 }
 
+func TestRemovedSecondNameOfAFlagNamesTheFirst(t *testing.T) {
+	for line, want := range map[string]string{
+		"edge token --topics a":      `did you mean "--send"?`,
+		"edge update a --topics a":   `did you mean "--send"?`,
+		"edge token --receive a":     `did you mean "--consume"?`,
+		"edge update a --receive a":  `did you mean "--consume"?`,
+		"edge update --edges a":      "ID is an argument",
+		"edge list --edges a":        "PATTERN is an argument",
+		"edge logs --id a":           "ID is an argument",
+		"topic list --tlsca ca.pem":  `did you mean "--tls-ca"?`,
+		"topic list --tlscert a.pem": `did you mean "--tls-cert"?`,
+		"topic list --tlskey a.key":  `did you mean "--tls-key"?`,
+		"topic list --tlsinsecure":   `did you mean "--tls-insecure"?`,
+	} {
+		call(t, nil, strings.Fields(line)...).want(t, exitUsage, want)
+	}
+}
+
 func TestEveryFlagHintExists(t *testing.T) {
 	root := newRoot(streams{})
 	for _, row := range foreignFlags {

@@ -72,7 +72,7 @@ func TestInitOverwritesNothingAndChecksItsInput(t *testing.T) {
 	} {
 		failsWithoutChange(t, empty, exitUsage, "", append([]string{"init", "-c", filepath.Join(empty, "core.yaml")}, flags...)...)
 	}
-	for _, flags := range [][]string{{"--uses", "0"}, {"--expires", "0s"}, {"--id", ""}, {"--id", "a/b"}, {"--topics", "a*b"}, {"--topics", ""}, {"--receive", "{id}"}} {
+	for _, flags := range [][]string{{"--uses", "0"}, {"--expires", "0s"}, {"--id", ""}, {"--id", "a/b"}, {"--send", "a*b"}, {"--send", ""}, {"--consume", "{id}"}} {
 		call(t, nil, append([]string{"edge", "token", "-c", file}, flags...)...).want(t, exitUsage)
 	}
 	failsWithoutChange(t, dir, exitFailure, "no former authority", "authority", "retire", "-c", file)

@@ -31,11 +31,6 @@ func addTLSFlags(cmd *cobra.Command) *tlsFlags {
 	f.StringVar(&t.key, "tls-key", "", "PEM `FILE` of the client's private key; default: the --tls-cert file")
 	f.StringVar(&t.serverName, "tls-server-name", "", "host `NAME` to expect in server certificates; default: the host of each address")
 	f.BoolVar(&t.insecure, "tls-insecure", false, "do not verify server certificates; for tests only")
-	for _, name := range []string{"tls-ca", "tls-cert", "tls-key", "tls-insecure"} {
-		alias := *f.Lookup(name)
-		alias.Name, alias.Hidden = strings.ReplaceAll(name, "-", ""), true // as the nats CLI spells it
-		f.AddFlag(&alias)
-	}
 	return t
 }
 

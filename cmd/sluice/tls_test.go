@@ -50,7 +50,7 @@ func TestTLSFlags(t *testing.T) {
 	cert, key := fixture.Certificate(t)
 	s := startSidecar(t, "sidecar.inputs.rocketmq.tls={cert: "+cert+", key: "+key+"}")
 	s.line("send t x --tls-ca "+cert).want(t, exitOK, "SEND_OK")
-	s.line("consume t -g g --from first --count 1 --tlsca "+cert).want(t, exitOK, "x")
+	s.line("consume t -g g --from first --count 1 --tls-ca "+cert).want(t, exitOK, "x")
 	s.line("bench send t --count 1 --tls-insecure").want(t, exitOK, "1 messages")
 	s.line("send t x --tls").want(t, exitFailure, "--tls-ca")
 	s.line("consume t -g g --tls").want(t, exitFailure, "--tls-ca")

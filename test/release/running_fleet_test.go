@@ -82,7 +82,7 @@ func (s *scenario) manageEdge() {
 	control := c.control()
 	control.name = "managing core"
 	s.recordHealthy(func() { s.seen.addMetrics(control.name, s.request(control, http.StatusOK, "GET /metrics", "")) })
-	record("edge update shop-1 --topics readings --rate 1MiB")
+	record("edge update shop-1 --send readings --rate 1MiB")
 	refused := c.refuse(s.version, "refused")
 	record("edge list --rights")
 	record("edge admit --yes", refused.fingerprint)
