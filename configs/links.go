@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,9 +45,11 @@ func (k *checker) link(key string, u Upstream) {
 
 // shape checks a lane's filter and templates.
 func (k *checker) shape(key string, lane Lane) {
-	if _, err := lanerule.Rule(lane).Compile(); err != nil {
-		field, text, _ := strings.Cut(err.Error(), ": ")
-		k.failf(join(key, field), "%s", text)
+	_, err := lanerule.Rule(lane).Compile()
+	if invalid, ok := errors.AsType[*lanerule.FieldError](err); ok {
+		k.failf(join(key, invalid.Field), "%s", invalid.Err)
+	} else if err != nil {
+		k.failf(key, "%s", err)
 	}
 }
 

@@ -21,6 +21,9 @@ func TestLinksAndLanesAreChecked(t *testing.T) {
 		{"", "failover: [b]}, {topics: ['*'], upstream: b", "has no effect"},
 		{"", "filter: 'a >'", "routes[0].filter"},
 		{"", "rename: '{tag}'", "routes[0].rename"},
+		{"", "rename: 'a b'", "routes[0].rename"},
+		{"", "remove: [SLUICE_EDGE]", "routes[0].remove: SLUICE_EDGE must stay"},
+		{"", "set: [x]", `routes[0].set: "x": want name=value`},
 	} {
 		_, err := Loader{File: write(t, `
 sidecar:

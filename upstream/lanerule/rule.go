@@ -37,22 +37,32 @@ type Compiled struct {
 	seriesFilter string // the filter's text if it mentions PropertySeries
 }
 
-// Compile parses r. The error begins with the name of the field, in lower case, and a colon.
+// A FieldError says which field of a Rule is invalid.
+type FieldError struct {
+	Field string // the key in a route, such as "filter"
+	Err   error
+}
+
+func (e *FieldError) Error() string { return e.Field + ": " + e.Err.Error() }
+
+func (e *FieldError) Unwrap() error { return e.Err }
+
+// Compile parses r. Each error is a *FieldError.
 func (r Rule) Compile() (c Compiled, err error) {
 	if r.Filter != "" {
 		if c.Selector, err = filter.Parse(r.Filter); err != nil {
-			return c, fmt.Errorf("filter: %w", err)
+			return c, &FieldError{"filter", err}
 		}
 	}
 	if strings.Contains(r.Filter, PropertySeries) {
 		c.seriesFilter = r.Filter
 	}
 	if c.rename, err = template.Parse(r.Rename); err != nil {
-		return c, fmt.Errorf("rename: %w", err)
+		return c, &FieldError{"rename", err}
 	}
 	for _, field := range c.rename.Fields() {
 		if field != "topic" {
-			return c, fmt.Errorf("rename: {%s} cannot be part of a topic's name; {topic} and {host} can", field)
+			return c, &FieldError{"rename", fmt.Errorf("{%s} cannot be part of a topic's name; {topic} and {host} can", field)}
 		}
 	}
 	if _, err = c.NameOf("topic"); err != nil {
@@ -98,7 +108,7 @@ func (c *Compiled) NameOf(topic string) (string, error) {
 	}
 	name := string(c.rename.AppendTo(nil, &message.Message{Topic: topic}))
 	if err := message.ValidateTopic(name); err != nil {
-		return "", fmt.Errorf("rename: %w", err)
+		return "", &FieldError{"rename", err}
 	}
 	return name, nil
 }

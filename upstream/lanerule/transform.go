@@ -35,16 +35,16 @@ func newTransform(r Rule) (t *Transform, err error) {
 	t = &Transform{without: map[string]bool{}}
 	for _, name := range r.Remove {
 		if err := t.takeOff(name); err != nil {
-			return nil, fmt.Errorf("remove: %w", err)
+			return nil, &FieldError{"remove", err}
 		}
 	}
 	for _, pair := range r.Set {
 		if err := t.addPair(pair); err != nil {
-			return nil, fmt.Errorf("set: %w", err)
+			return nil, &FieldError{"set", err}
 		}
 	}
 	if t.body, err = template.Parse(r.Body); err != nil {
-		return nil, fmt.Errorf("body: %w", err)
+		return nil, &FieldError{"body", err}
 	}
 	if t.body != nil { // the producer's type is that of another body
 		t.without[httpprops.ContentType] = true
