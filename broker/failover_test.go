@@ -16,7 +16,9 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 func registeredAt(names string, term int64) pairOptions {
@@ -168,7 +170,7 @@ func TestProducersAndForwardingFindThePromotedMaster(t *testing.T) {
 	// Neither refreshes its routes by time.
 	producer, err := client.NewProducer(newSDK(t, names.addr, time.Hour), client.ProducerOptions{Group: "p", Timeout: time.Minute})
 	noError(t, err)
-	forwarder, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{names.addr}, RouteInterval: time.Hour, Timeout: time.Minute})
+	forwarder, err := rocketmq.New(rocketmq.Options{NameServers: []string{names.addr}, RouteInterval: time.Hour, Timeout: time.Minute})
 	noError(t, err)
 	background(t, "forwarder", forwarder.Run)
 	backlog := make([]message.Message, 3)
@@ -176,7 +178,7 @@ func TestProducersAndForwardingFindThePromotedMaster(t *testing.T) {
 		backlog[i] = message.Message{Topic: "t", QueueOffset: int64(i), Body: []byte("forwarded " + strconv.Itoa(i))}
 	}
 	forward := func(from, to int) bool {
-		n, _ := forwarder.Send(t.Context(), upstream.Batch{Source: upstream.Source{Topic: "t"}, Messages: backlog[from:to]})
+		n, _ := forwardtest.Send(t.Context(), forwarder, forward.Batch{Source: forward.Source{Topic: "t"}, Messages: backlog[from:to]})
 		return n == to-from
 	}
 	produce := func(body string) bool {

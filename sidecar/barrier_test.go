@@ -7,14 +7,14 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestKeyThatAClientMovesDoesNotOvertakeItsBacklog(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		dir, up := t.TempDir(), newIntermittent()
-		ups := map[string]upstream.Sender{"up": up}
+		ups := map[string]forward.Sender{"up": up}
 		s := start(t, dir, ups, nil)
 		p := newProducer(t, s.sidecar.RocketMQAddr().String())
 		var sent []string

@@ -15,7 +15,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/mqtt"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -155,11 +156,11 @@ func TestDownlinkWaitsWhileItsReceiptsCannotBeSaved(t *testing.T) {
 }
 
 // withScriptedServer starts a site whose server behaves as config says.
-func withScriptedServer(t *testing.T, config mqtttest.Config, o upstream.MQTTOptions) (*bridge, *mqtttest.Server) {
+func withScriptedServer(t *testing.T, config mqtttest.Config, o mqtt.Options) (*bridge, *mqtttest.Server) {
 	config.Delay = 100 * time.Millisecond
 	server := mqtttest.Start(t, network, config)
 	o.URL, o.Network = "mqtt://"+server.Address(), network
-	return &bridge{instance: start(t, t.TempDir(), map[string]upstream.Sender{"core": sure(upstream.NewMQTT(o))}, slowRetries(func(s *setup) {
+	return &bridge{instance: start(t, t.TempDir(), map[string]forward.Sender{"core": sure(mqtt.New(o))}, slowRetries(func(s *setup) {
 		s.Downlinks = downlink.Settings{"d": {Upstream: "core", From: "cmd/#", To: "commands"}}
 	}))}, server
 }
@@ -184,7 +185,7 @@ func TestDenialsAreProblemsWhileForwardingContinues(t *testing.T) {
 						}
 						return v
 					},
-				}, upstream.MQTTOptions{Version: c.version, StatusTopic: "online"})
+				}, mqtt.Options{Version: c.version, StatusTopic: "online"})
 				b.must("readings", "21.5")
 				time.Sleep(settleTime)
 				filter, status := b.problem("downlink-offline"), b.problem("mqtt-status-denied")
@@ -209,7 +210,7 @@ func TestPacketIDOfAnUnreleasedMessageCostsNoLaterOne(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				grant := func(string) (v mqtttest.Verdict) { return v }
-				b, server := withScriptedServer(t, mqtttest.Config{Grant: grant}, upstream.MQTTOptions{Version: version, QoS: 2})
+				b, server := withScriptedServer(t, mqtttest.Config{Grant: grant}, mqtt.Options{Version: version, QoS: 2})
 				b.must("readings", "first")
 				time.Sleep(settleTime)
 				b.must("readings", "interrupted") // it gets the second id, and the first when it is sent again

@@ -20,7 +20,8 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	mqttdriver "github.com/sluicemq/sluice/upstream/mqtt"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -76,7 +77,7 @@ type bridge struct {
 	dir     string
 	ip      netip.Addr
 	host    *memnet.Host
-	options upstream.MQTTOptions
+	options mqttdriver.Options
 	sub     downlink.Subscription
 	change  func(*setup) // may be nil
 }
@@ -85,14 +86,14 @@ type bridge struct {
 func (c *cloud) newBridge(number int, filter string) *bridge {
 	return &bridge{
 		cloud: c, name: fmt.Sprint("site", number), dir: c.t.TempDir(), ip: netip.AddrFrom4([4]byte{10, 0, 1, byte(number)}),
-		options: upstream.MQTTOptions{URL: "mqtt://" + cloudAddress, Name: "core", Version: c.version, OmitMetadata: true},
+		options: mqttdriver.Options{URL: "mqtt://" + cloudAddress, Name: "core", Version: c.version, OmitMetadata: true},
 		sub:     downlink.Subscription{Upstream: "core", From: filter, To: "commands"},
 	}
 }
 
-func (b *bridge) sender() upstream.Sender {
+func (b *bridge) sender() forward.Sender {
 	b.options.Network = b.host
-	return sure(upstream.NewMQTT(b.options))
+	return sure(mqttdriver.New(b.options))
 }
 
 // boot starts the sidecar, and does not wait for its downlink.
@@ -101,7 +102,7 @@ func (b *bridge) boot() {
 		b.host.Kill()
 	}
 	b.host = b.cloud.wan.Boot(b.ip)
-	b.instance = start(b.cloud.t, b.dir, map[string]upstream.Sender{"core": b.sender()}, slowRetries(func(s *setup) {
+	b.instance = start(b.cloud.t, b.dir, map[string]forward.Sender{"core": b.sender()}, slowRetries(func(s *setup) {
 		s.EdgeID, s.Downlinks = b.name, downlink.Settings{"d": b.sub}
 		s.MQTT.Listen, s.MQTT.Routes = "127.0.0.1:0", []mqtt.Route{{Filter: "#", Topic: "mqtt"}}
 		if b.change != nil {

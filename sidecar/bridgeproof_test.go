@@ -14,7 +14,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/mqtt"
 )
 
 func grantQoS1(string) mqtttest.Verdict { return mqtttest.Verdict{Code: 1} }
@@ -40,7 +40,7 @@ func TestNeitherARetainFlagNorAnOldPacketIDCostsACommand(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				b, server := withScriptedServer(t, mqtttest.Config{Grant: grantQoS1}, upstream.MQTTOptions{Version: "3.1.1"})
+				b, server := withScriptedServer(t, mqtttest.Config{Grant: grantQoS1}, mqtt.Options{Version: "3.1.1"})
 				connect := func(queued []byte, replayed string) {
 					server.Stop()
 					server.Configure(func(config *mqtttest.Config) { config.Queued = queued })
@@ -65,7 +65,7 @@ func TestNeitherARetainFlagNorAnOldPacketIDCostsACommand(t *testing.T) {
 func TestQoS2MessageThatComesAgainAfterItsReleaseIsReported(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
-		b, server := withScriptedServer(t, mqtttest.Config{Grant: grantQoS1}, upstream.MQTTOptions{Version: "3.1.1"})
+		b, server := withScriptedServer(t, mqtttest.Config{Grant: grantQoS1}, mqtt.Options{Version: "3.1.1"})
 		const first, again, release = "\x34\x0a\x00\x05cmd/a\x00\x01x", "\x3c\x0a\x00\x05cmd/a\x00\x01x", "\x62\x02\x00\x01"
 		for _, packet := range []string{first, again, release, first, release, again} {
 			time.Sleep(settleTime)
@@ -81,7 +81,7 @@ func TestQoS2MessageThatComesAgainAfterItsReleaseIsReported(t *testing.T) {
 func TestOnlyACountedEchoIsDroppedWhereAServerIgnoresNoLocal(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
-		b, server := withScriptedServer(t, mqtttest.Config{Grant: grantQoS1}, upstream.MQTTOptions{Topic: "cmd/state"})
+		b, server := withScriptedServer(t, mqtttest.Config{Grant: grantQoS1}, mqtt.Options{Topic: "cmd/state"})
 		b.must("readings", "on")
 		time.Sleep(time.Second)
 		own := server.Messages()[0].Publish
@@ -105,7 +105,7 @@ func TestCommandWithAReadingsPropertiesIsDeliveredAndNotForwarded(t *testing.T) 
 		b, archive := c.newBridge(1, "cmd/#"), mqtttest.Start(t, network, mqtttest.Config{})
 		b.options.OmitMetadata = false
 		b.change = func(s *setup) {
-			s.Upstreams["archive"] = Upstream{Sender: sure(upstream.NewMQTT(upstream.MQTTOptions{URL: "mqtt://" + archive.Address(), Network: network}))}
+			s.Upstreams["archive"] = Upstream{Sender: sure(mqtt.New(mqtt.Options{URL: "mqtt://" + archive.Address(), Network: network}))}
 			s.Lanes = append(s.Lanes, LaneRule{Topics: []string{"commands"}, Upstream: "archive"})
 		}
 		valve, flow := b.start().client("cmd/#"), c.client("level")
@@ -186,7 +186,7 @@ func TestGrantsThatCannotKeepCommandsAreNotices(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			b, _ := withScriptedServer(t, mqtttest.Config{
 				Limits: packets.Properties{SessionExpiryInterval: &c.seconds}, Grant: func(string) mqtttest.Verdict { return mqtttest.Verdict{Code: c.qos} },
-			}, upstream.MQTTOptions{})
+			}, mqtt.Options{})
 			time.Sleep(settleTime)
 			if got := b.problem("mqtt-commands-at-risk"); !strings.Contains(got, want) || want == "" && got != "" {
 				t.Errorf("got the problem %q, want %q", got, want)

@@ -11,7 +11,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	mqttdriver "github.com/sluicemq/sluice/upstream/mqtt"
 )
 
 // reconnectTime is long enough for a site to find that its link works again.
@@ -162,8 +163,8 @@ func TestRefusedValuesAreReportedAndHoldUpNoOthers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				server := mqtttest.Start(t, network, mqtttest.Config{Delay: 100 * time.Millisecond})
-				sender := sure(upstream.NewMQTT(upstream.MQTTOptions{URL: "mqtt://" + server.Address(), Network: network}))
-				b := &bridge{instance: start(t, t.TempDir(), map[string]upstream.Sender{"core": sender}, slowRetries(func(s *setup) {
+				sender := sure(mqttdriver.New(mqttdriver.Options{URL: "mqtt://" + server.Address(), Network: network}))
+				b := &bridge{instance: start(t, t.TempDir(), map[string]forward.Sender{"core": sender}, slowRetries(func(s *setup) {
 					s.MQTT.Listen, s.MQTT.Routes = "127.0.0.1:0", []mqtt.Route{{Filter: "#", Topic: "mqtt"}}
 				}))}
 				local := newDevice(t, network, b.sidecar.MQTTAddr().String(), "")

@@ -19,12 +19,14 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	natsdriver "github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // A hub is an upstream of clones.
 type hub struct {
-	sender func(sockets.Network) upstream.Sender
+	sender func(sockets.Network) forward.Sender
 	bodies func() []string // of the topic "orders"
 }
 
@@ -43,9 +45,9 @@ func sidecarHub(t *testing.T) hub {
 	}}
 }
 
-func rocketMQOver(address string) func(sockets.Network) upstream.Sender {
-	return func(n sockets.Network) upstream.Sender {
-		return sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{address}, Network: n}))
+func rocketMQOver(address string) func(sockets.Network) forward.Sender {
+	return func(n sockets.Network) forward.Sender {
+		return sure(rocketmq.New(rocketmq.Options{NameServers: []string{address}, Network: n}))
 	}
 }
 
@@ -53,8 +55,8 @@ func jetStreamHub(t *testing.T) hub {
 	j := startJetStream(t)
 	config := jetstream.StreamConfig{Name: "S", Subjects: []string{"sluice.>"}, Duplicates: 24 * time.Hour}
 	sure(sure(jetstream.New(j.Connect())).CreateStream(deadline(t), config))
-	sender := func(n sockets.Network) upstream.Sender {
-		return sure(upstream.NewNATS(upstream.NATSOptions{URL: j.URL(), Stream: "S", Network: n}))
+	sender := func(n sockets.Network) forward.Sender {
+		return sure(natsdriver.New(natsdriver.Options{URL: j.URL(), Stream: "S", Network: n}))
 	}
 	return hub{sender, func() (all []string) {
 		for _, m := range j.read("S") {
@@ -137,9 +139,9 @@ func newHost(t *testing.T, h hub) *host {
 }
 
 func (h *host) boot(t *testing.T) *host {
-	h.instance = start(t, h.dir, map[string]upstream.Sender{"hub": h.hub.sender(h.link)}, func(s *setup) {
+	h.instance = start(t, h.dir, map[string]forward.Sender{"hub": h.hub.sender(h.link)}, func(s *setup) {
 		u := s.Upstreams["hub"]
-		u.Backoff = upstream.Backoff{Min: time.Second, Max: time.Second, Random: func() float64 { return 0.5 }}
+		u.Backoff = forward.Backoff{Min: time.Second, Max: time.Second, Random: func() float64 { return 0.5 }}
 		s.EdgeID, s.DefaultQueues, s.Upstreams["hub"] = h.id, 1, u
 	})
 	return h

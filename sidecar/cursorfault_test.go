@@ -8,7 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A list of cursors that has no room ends neither the sidecar nor its start: only what is
@@ -29,7 +29,7 @@ func testNoRoomForANewLane(t *testing.T) {
 		return nil
 	})
 	up := newScript(func(_ int, _ string, batch []message.Message) verdict { return take(len(batch)) })
-	ups := map[string]upstream.Sender{"core": up}
+	ups := map[string]forward.Sender{"core": up}
 	s := start(t, dir, ups, func(o *setup) { o.Spool.FS, o.DefaultQueues = ffs, 1 })
 	s.must("first", "1")
 	s.drained("core", "first")

@@ -49,7 +49,7 @@ func (s *forwarding) openLetters(o Options) (err error) {
 		},
 		Late: func(l deadletters.Loss) {
 			source := forward.Source{Topic: l.Topic, Queue: int(l.Queue)}
-			(*forward.Ledger)(s.edge.Ledger(l.Upstream)).Report(source, l.From, l.To, forward.CauseReordered)
+			s.edge.Ledger(l.Upstream).Report(source, l.From, l.To, forward.CauseReordered)
 		},
 		Expendable: func(topic string) bool { return s.streams.Of(topic).Policy().WhenFull == streams.DropOldest },
 	})

@@ -7,8 +7,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestRefusalIsForwardedAndItsReplayGoesToOneUpstream(t *testing.T) {
@@ -18,9 +18,9 @@ func TestRefusalIsForwardedAndItsReplayGoesToOneUpstream(t *testing.T) {
 
 func testRefusalIsForwardedAndItsReplayGoesToOneUpstream(t *testing.T) {
 	easy, picky := newScript(nil), newScript(func(int, string, []message.Message) verdict {
-		return verdict{err: &upstream.RejectedError{Reason: "nothing pleases"}}
+		return verdict{err: &forward.RejectedError{Reason: "nothing pleases"}}
 	})
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"easy": easy, "picky": picky}, func(o *setup) {
+	s := start(t, t.TempDir(), map[string]forward.Sender{"easy": easy, "picky": picky}, func(o *setup) {
 		o.DefaultQueues, o.DeadLetters.NoticeTopic = 1, "refusals"
 	})
 	s.must("orders", "one")

@@ -21,41 +21,50 @@ import (
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // withTimer is an upstream that delays messages.
 type withTimer struct{ *script }
 
-func (withTimer) CanDelay() bool { return true }
+func (u withTimer) Features() forward.Features {
+	features := u.script.Features()
+	features.CanDelay = func() bool { return true }
+	return features
+}
 
 // withoutTimer is an upstream that rejects messages before they are due.
 type withoutTimer struct{ *script }
 
-func (u withoutTimer) Send(ctx context.Context, b upstream.Batch) (int, error) {
+func (u withoutTimer) Start(ctx context.Context, b forward.Batch) forward.Pending {
+	return u.lockstep.Start(ctx, b, u.send)
+}
+
+func (u withoutTimer) send(ctx context.Context, b forward.Batch) (int, error) {
 	for i := range b.Messages {
 		if due, ok := duetime.Of(&b.Messages[i]); ok && time.Now().Before(due) {
 			if b.Messages = b.Messages[:i]; i > 0 {
-				if n, err := u.script.Send(ctx, b); err != nil {
+				if n, err := u.script.send(ctx, b); err != nil {
 					return n, err
 				}
 			}
-			return i, &upstream.RejectedError{Reason: "not due", NotBefore: due}
+			return i, &forward.RejectedError{Reason: "not due", NotBefore: due}
 		}
 	}
-	return u.script.Send(ctx, b)
+	return u.script.send(ctx, b)
 }
 
-func upstreamWith(timer bool, up *script) upstream.Sender {
+func upstreamWith(timer bool, up *script) forward.Sender {
 	if timer {
 		return withTimer{up}
 	}
 	return withoutTimer{up}
 }
 
-func core(up upstream.Sender) map[string]upstream.Sender {
-	return map[string]upstream.Sender{"core": up}
+func core(up forward.Sender) map[string]forward.Sender {
+	return map[string]forward.Sender{"core": up}
 }
 
 func withPolicy(p streams.Policy) func(*setup) {
@@ -192,7 +201,7 @@ func TestRelativeDelayIgnoresTheUpstreamsClock(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			c := startCluster(t)
 			c.stop()
-			up, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{c.namesrv}, Network: network})
+			up, err := rocketmq.New(rocketmq.Options{NameServers: []string{c.namesrv}, Network: network})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -249,7 +258,9 @@ func TestDelayFromAnotherHostKeepsItsLength(t *testing.T) {
 // cutOff is an upstream that cannot be reached.
 type cutOff struct{ *script }
 
-func (cutOff) Send(context.Context, upstream.Batch) (int, error) { return 0, errors.New("no route") }
+func (cutOff) Start(context.Context, forward.Batch) forward.Pending {
+	return forward.Result{Err: errors.New("no route")}
+}
 
 func TestLevelsOfTheSidecarApplyToStoredLevels(t *testing.T) {
 	fixture.Slow(t)

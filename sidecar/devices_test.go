@@ -24,13 +24,13 @@ import (
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/syslog"
 	"github.com/sluicemq/sluice/sidecar/tail"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // withMQTT starts a sidecar whose MQTT door leads to the one queue of the topic plant.
 func withMQTT(t testing.TB, up *script, p streams.Policy, change func(*setup)) *instance {
-	return start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, func(s *setup) {
+	return start(t, t.TempDir(), map[string]forward.Sender{"up": up}, func(s *setup) {
 		p.Name, p.Topics = "plant", []string{"plant"}
 		s.DefaultQueues, s.Streams.Policies = 1, []streams.Policy{p}
 		s.MQTT.Listen, s.MQTT.Routes = "127.0.0.1:0", []mqtt.Route{{Filter: "plant/#", Topic: "plant"}}
@@ -145,7 +145,7 @@ func TestPahoOutwaitsAFullStreamOnOneConnection(t *testing.T) {
 		up, bodies := unreachable(), numbered(strings.Repeat("x", 100_000), 30)
 		i := withMQTT(t, up, streams.Policy{MaxMessages: 3}, func(s *setup) {
 			u := s.Upstreams["up"]
-			u.Backoff = upstream.Backoff{Min: time.Second, Max: time.Second}
+			u.Backoff = forward.Backoff{Min: time.Second, Max: time.Second}
 			s.Upstreams["up"] = u
 		})
 		c := connect311(t, fmt.Sprint("tcp://", i.sidecar.MQTTAddr()), nil)

@@ -13,7 +13,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func deadline(t testing.TB) context.Context {
@@ -97,7 +97,7 @@ func TestLocalTopicHasTheUpstreamsQueues(t *testing.T) {
 func testLocalTopicHasTheUpstreamsQueues(t *testing.T) {
 	up := newScript(nil)
 	up.queues = map[string]int{"narrow": 2, "wide": 24, "posted": 24}
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
+	s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, nil)
 	c := newClient(t, s.sidecar.RocketMQAddr().String())
 	for topic, want := range map[string]int{"narrow": 2, "wide": 24, "unused": 4} {
 		route, err := c.Route(deadline(t), topic)
@@ -131,7 +131,7 @@ func TestTopicIsTakenWhileItsUpstreamIsSilent(t *testing.T) {
 
 func testTopicIsTakenWhileItsUpstreamIsSilent(t *testing.T) {
 	up := &silent{script: newScript(down)}
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
+	s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, nil)
 	p := newProducer(t, s.sidecar.RocketMQAddr().String())
 	if _, err := p.Send(deadline(t), &message.Message{Topic: "orders", Body: []byte("x")}); err != nil {
 		t.Fatal(err)
@@ -141,6 +141,8 @@ func testTopicIsTakenWhileItsUpstreamIsSilent(t *testing.T) {
 
 // silent never says how many queues a topic has.
 type silent struct{ *script }
+
+func (s *silent) Features() forward.Features { return forward.Features{Queues: s.Queues} }
 
 func (s *silent) Queues(ctx context.Context, _ string) (int, error) {
 	<-ctx.Done()
@@ -195,12 +197,12 @@ func TestShutDoorsAreShut(t *testing.T) {
 }
 
 func testShutDoorsAreShut(t *testing.T) {
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": newScript(nil)}, func(o *setup) { o.HTTP.Listen = "" })
+	s := start(t, t.TempDir(), map[string]forward.Sender{"up": newScript(nil)}, func(o *setup) { o.HTTP.Listen = "" })
 	if addr := s.sidecar.HTTPAddr(); addr != "" {
 		t.Errorf("the HTTP door is open at %s", addr)
 	}
 	up := newScript(nil)
-	s = start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, func(o *setup) {
+	s = start(t, t.TempDir(), map[string]forward.Sender{"up": up}, func(o *setup) {
 		oneQueue(1)(o)
 		o.RocketMQ.Listen = ""
 	})
@@ -219,7 +221,7 @@ func TestOrderingKeyOfANewTopicAsksForItsQueuesOnce(t *testing.T) {
 
 func testOrderingKeyOfANewTopicAsksForItsQueuesOnce(t *testing.T) {
 	up := &fickle{script: newScript(nil)}
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
+	s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, nil)
 	for range 2 {
 		if at := s.must("orders", "x", "X-Sluice-Ordering-Key", "JFK").Queue; at != 15 {
 			t.Errorf("the message went to queue %d, want 15", at)
@@ -235,6 +237,8 @@ type fickle struct {
 	*script
 	asked atomic.Int32
 }
+
+func (f *fickle) Features() forward.Features { return forward.Features{Queues: f.Queues} }
 
 func (f *fickle) Queues(context.Context, string) (int, error) {
 	if f.asked.Add(1) == 1 {

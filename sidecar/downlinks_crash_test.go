@@ -22,7 +22,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // cutPower runs an edge until a flush of its log, and returns what a power cut during that flush leaves. The flush
@@ -31,7 +31,7 @@ func (c commander) cutPower(t *testing.T, dir string, flush int64, rng *rand.Ran
 	disk, left := sure(faultfs.New(dir)), filepath.Join(t.TempDir(), "left")
 	var flushes atomic.Int64
 	cut := make(chan error, 1)
-	s := start(t, dir, map[string]upstream.Sender{"core": c.sender()}, func(o *setup) { o.Spool.FS, o.FS = disk, disk })
+	s := start(t, dir, map[string]forward.Sender{"core": c.sender()}, func(o *setup) { o.Spool.FS, o.FS = disk, disk })
 	s.must("other", "creates the first segment")
 	synctest.Wait()
 	s.spoolErr = spool.ErrBroken

@@ -7,7 +7,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/identity"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestDownlinkHasTheEdgeIDAtTheStartAndAfterAReload(t *testing.T) {
@@ -15,7 +15,7 @@ func TestDownlinkHasTheEdgeIDAtTheStartAndAfterAReload(t *testing.T) {
 	withCommanders(t, func(t *testing.T, c commander) {
 		c.sub.From, c.sub.Group = strings.Replace(c.sub.From, "man", "{edge}", 1), "g-{edge}"
 		c.publish("first", "")
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": c.sender()}, func(o *setup) {
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": c.sender()}, func(o *setup) {
 			o.EdgeID, o.Downlinks = "man", downlink.Settings{"d": c.sub}
 		})
 		s.wantCommands("first")

@@ -23,7 +23,8 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 func copyOfStore(t *testing.T, dir string) string {
@@ -310,8 +311,8 @@ func testBrokerThatIsBehind(t *testing.T, id int, code protocol.ResponseCode) {
 		producer := newProducer(t, hub.NameServers()[0])
 		c := commander{
 			sub: downlink.Subscription{Upstream: "core", From: "commands"},
-			sender: func() upstream.Sender {
-				return sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: hub.NameServers(), Network: network}))
+			sender: func() forward.Sender {
+				return sure(rocketmq.New(rocketmq.Options{NameServers: hub.NameServers(), Network: network}))
 			},
 			publish: func(body, _ string) {
 				sure(producer.Send(deadline(t), &client.Message{Topic: "commands", Body: []byte(body)}))

@@ -20,7 +20,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	natsdriver "github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // A commandQueue is a broker's queue whose messages and group offset a test can roll back.
@@ -34,8 +36,8 @@ func newCommandQueue(t *testing.T) *commandQueue {
 	q := &commandQueue{cluster: startCluster(t)}
 	q.queue = sure(newProducer(t, q.namesrv).Route(deadline(t), "commands")).Write[0]
 	q.sub = downlink.Subscription{Upstream: "core", From: "commands", Group: "edge"}
-	q.sender = func() upstream.Sender {
-		return sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{q.namesrv}, Network: network}))
+	q.sender = func() forward.Sender {
+		return sure(rocketmq.New(rocketmq.Options{NameServers: []string{q.namesrv}, Network: network}))
 	}
 	return q
 }
@@ -142,8 +144,8 @@ func restrictedHub(t *testing.T, options server.Options, stream jetstream.Stream
 	return commander{
 		server: hub, reconnect: func() { js = sure(jetstream.New(hub.Connect())) },
 		js: js, sub: downlink.Subscription{Upstream: "core", Stream: "S", From: "sluice.commands", To: "commands", Group: "edge"},
-		sender: func() upstream.Sender {
-			return sure(upstream.NewNATS(upstream.NATSOptions{URL: hub.URL(), Network: network, User: "edge", Password: "e"}))
+		sender: func() forward.Sender {
+			return sure(natsdriver.New(natsdriver.Options{URL: hub.URL(), Network: network, User: "edge", Password: "e"}))
 		},
 		publish: func(body, _ string) {
 			time.Sleep(time.Millisecond) // a real server never stores two messages in one nanosecond
@@ -269,7 +271,7 @@ func TestDownlinkDecompressesBodies(t *testing.T) {
 		for name, kind := range kinds {
 			want = append(want, fmt.Sprint(name, strings.Repeat(" text", 50)))
 			body := sure(message.Compress(kind, []byte(want[len(want)-1])))
-			sure(hub.js.PublishMsg(deadline(t), &nats.Msg{Subject: "sluice.commands", Data: body, Header: nats.Header{upstream.HeaderEncoding: {name}}}))
+			sure(hub.js.PublishMsg(deadline(t), &nats.Msg{Subject: "sluice.commands", Data: body, Header: nats.Header{natsdriver.HeaderEncoding: {name}}}))
 			sure(producer.SendTo(deadline(t), q.queue, message.Message{Topic: "commands", Body: body, SysFlag: message.Compressed | kind}))
 		}
 		hub.startEdge(t, t.TempDir()).wantCommands(want...)

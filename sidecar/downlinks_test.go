@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -19,13 +20,16 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream/forward"
+	natsdriver "github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // A commander is a real upstream that has commands for an edge. Its topic or stream is made by the first.
 type commander struct {
 	sub          downlink.Subscription
-	sender       func() upstream.Sender
+	sender       func() forward.Sender
 	publish      func(body, ttl string)
 	acknowledged func() int64 // of those published
 	held         func() int
@@ -51,8 +55,8 @@ func commanderAt(t *testing.T, c *cluster) commander {
 	queue := sure(p.Route(deadline(t), "commands")).Write[0]
 	return commander{
 		sub: downlink.Subscription{Upstream: "core", From: "commands", Group: "edge"},
-		sender: func() upstream.Sender {
-			return sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{c.namesrv}, Network: network}))
+		sender: func() forward.Sender {
+			return sure(rocketmq.New(rocketmq.Options{NameServers: []string{c.namesrv}, Network: network}))
 		},
 		publish: func(body, ttl string) {
 			sure(p.SendTo(deadline(t), queue, message.Message{Topic: "commands", Body: []byte(body), Properties: message.AppendProperty(nil, downlink.PropertyTTL, ttl)}))
@@ -70,8 +74,8 @@ func natsCommander(t *testing.T) commander {
 	})
 	return commander{
 		js: js, sub: downlink.Subscription{Upstream: "core", Stream: "S", From: "sluice.commands", To: "commands", Group: "edge"},
-		sender: func() upstream.Sender {
-			return sure(upstream.NewNATS(upstream.NATSOptions{URL: j.URL(), Network: network}))
+		sender: func() forward.Sender {
+			return sure(natsdriver.New(natsdriver.Options{URL: j.URL(), Network: network}))
 		},
 		publish: func(body, ttl string) {
 			stream()
@@ -88,7 +92,7 @@ func withCommanders(t *testing.T, test func(*testing.T, commander)) {
 }
 
 func (c commander) startEdge(t *testing.T, dir string) *instance {
-	return start(t, dir, map[string]upstream.Sender{"core": c.sender()}, func(o *setup) {
+	return start(t, dir, map[string]forward.Sender{"core": c.sender()}, func(o *setup) {
 		o.MaxMessage, o.Downlinks = 1000, downlink.Settings{"d": c.sub}
 	})
 }
@@ -213,15 +217,15 @@ func testDownlinkIsChangedByAReload(t *testing.T) {
 	s.wantCommands("after")
 }
 
-// brittle is a NATS upstream whose newest connection of a downlink a test can break.
+// brittle is a network whose newest connection a test can break.
 type brittle struct {
-	*upstream.NATS
-	conn atomic.Pointer[nats.Conn]
+	sockets.Network
+	conn atomic.Pointer[net.Conn]
 }
 
-func (b *brittle) Dial(ctx context.Context) (*nats.Conn, error) {
-	conn, err := b.NATS.Dial(ctx)
-	b.conn.Store(conn)
+func (b *brittle) Dial(ctx context.Context, address string) (net.Conn, error) {
+	conn, err := b.Network.Dial(ctx, address)
+	b.conn.Store(&conn)
 	return conn, err
 }
 
@@ -237,7 +241,9 @@ func testSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
 	}
 	durable := sure(c.js.CreateConsumer(deadline(t), "S", jetstream.ConsumerConfig{Durable: "edge", AckWait: 200 * time.Millisecond}))
 	sure(durable.Next()) // delivered, and lost on the way
-	up, flushes, flushed := &brittle{NATS: c.sender().(*upstream.NATS)}, 0, 0
+	link := &brittle{Network: network}
+	up := sure(natsdriver.New(natsdriver.Options{URL: c.js.Conn().ConnectedUrl(), Network: link}))
+	flushes, flushed := 0, 0
 	var got []string
 	c.sub.Sender, c.sub.MinBackoff, c.sub.MaxBackoff = up, time.Millisecond, time.Millisecond
 	stop := running(t, sure(downlink.New(downlink.Options{
@@ -251,7 +257,7 @@ func testSubscriptionComesBackInOrderAfterEachLostConnection(t *testing.T) {
 		Flush: func(context.Context) error {
 			if len(got) > flushed && flushes < 2 { // stored, and the acknowledgements are lost
 				flushes, flushed = flushes+1, len(got)
-				up.conn.Load().Close()
+				_ = (*link.conn.Load()).Close()
 			}
 			return nil
 		},

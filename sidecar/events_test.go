@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/web"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -88,7 +88,7 @@ func TestEventsGoOnBehindTheLastEventID(t *testing.T) {
 
 func testEventsGoOnBehindTheLastEventID(t *testing.T) {
 	dir := t.TempDir()
-	s := start(t, dir, map[string]upstream.Sender{"up": newScript(nil)}, nil)
+	s := start(t, dir, map[string]forward.Sender{"up": newScript(nil)}, nil)
 	early := s.events("", "") // before there is a topic
 	s.mustLines("orders", "JFK", "a", "b")
 	early.want("a", "b")
@@ -98,7 +98,7 @@ func testEventsGoOnBehindTheLastEventID(t *testing.T) {
 	id := late.want("c")
 	s.stop()
 
-	s = start(t, dir, map[string]upstream.Sender{"up": newScript(nil)}, nil)
+	s = start(t, dir, map[string]forward.Sender{"up": newScript(nil)}, nil)
 	s.events("", beforeAny).want("c", "d")
 	resumed := s.events("?from=first", id)
 	resumed.want("d")

@@ -7,7 +7,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -17,7 +17,7 @@ func TestStoredCommandExpires(t *testing.T) {
 		var clocks hostclock.Host
 		c, dir := rocketCommander(t), t.TempDir()
 		c.sub.To = "orders"
-		boot := func(senders map[string]upstream.Sender) *instance {
+		boot := func(senders map[string]forward.Sender) *instance {
 			senders["core"] = c.sender()
 			return start(t, dir, senders, func(o *setup) {
 				withPolicy(streams.Policy{TTL: 72 * time.Hour})(o)
@@ -27,7 +27,7 @@ func TestStoredCommandExpires(t *testing.T) {
 		c.publish("short", "30s")
 		c.publish("long", "10m")
 		c.publish("plain", "")
-		s := boot(map[string]upstream.Sender{"local": cutOff{newScript(nil)}})
+		s := boot(map[string]forward.Sender{"local": cutOff{newScript(nil)}})
 		await(t, "the commands", func() bool { return s.downlink().Stored == 3 })
 		clocks.Set(time.Hour)
 		s.wantLocal("short", "long", "plain")
@@ -38,7 +38,7 @@ func TestStoredCommandExpires(t *testing.T) {
 
 		clocks.Set(48 * time.Hour)
 		local := newScript(nil)
-		s = boot(map[string]upstream.Sender{"local": local})
+		s = boot(map[string]forward.Sender{"local": local})
 		time.Sleep(time.Second)
 		s.wantLocal("plain")
 		time.Sleep(15 * time.Second) // after a boot, a route waits for the clock to be set
@@ -65,7 +65,7 @@ func TestStepAtTheCoreChangesNoAgeOfACommand(t *testing.T) {
 			time.Sleep(time.Minute)
 			core.step.Store(int64(ahead[1]))
 			c.publish("after", "30s")
-			s := start(t, t.TempDir(), map[string]upstream.Sender{"core": c.sender()}, func(o *setup) {
+			s := start(t, t.TempDir(), map[string]forward.Sender{"core": c.sender()}, func(o *setup) {
 				o.Downlinks, o.DefaultQueues = downlink.Settings{"d": c.sub}, 1
 			})
 			time.Sleep(3 * time.Second)
@@ -91,7 +91,7 @@ func TestCommandThatAClockAheadHasDatedExpiresAfterARestart(t *testing.T) {
 		core.start()
 		time.Sleep(time.Minute)
 		c.publish("new", "30s")
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": c.sender()}, func(o *setup) {
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": c.sender()}, func(o *setup) {
 			o.Downlinks, o.DefaultQueues = downlink.Settings{"d": c.sub}, 1
 		})
 		time.Sleep(3 * time.Second)

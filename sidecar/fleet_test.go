@@ -17,8 +17,9 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -75,15 +76,15 @@ func (c *tappedConn) Write(p []byte) (int, error) {
 func startReporting(t *testing.T, namesrv, id string, limits lanes.Profile) (*instance, *tap) {
 	t.Helper()
 	link := &tap{Network: network}
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{
+	sender, err := rocketmq.New(rocketmq.Options{
 		NameServers: []string{namesrv}, Network: link, Signer: signature.NewSigner(signature.Credentials{AccessKey: "plant-gateways", SecretKey: "sesame"}),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return start(t, t.TempDir(), map[string]upstream.Sender{"core": sender}, func(s *setup) {
+	return start(t, t.TempDir(), map[string]forward.Sender{"core": sender}, func(s *setup) {
 		u := s.Upstreams["core"]
-		u.Profiles, u.Backoff = map[string]lanes.Profile{lanes.DefaultProfile: limits}, upstream.Backoff{Min: time.Second, Max: 15 * time.Second}
+		u.Profiles, u.Backoff = map[string]lanes.Profile{lanes.DefaultProfile: limits}, forward.Backoff{Min: time.Second, Max: 15 * time.Second}
 		s.EdgeID, s.Upstreams["core"] = id, u
 	}), link
 }

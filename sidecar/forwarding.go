@@ -16,7 +16,6 @@ import (
 	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/edge"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -49,7 +48,7 @@ func (s *forwarding) attachSenders(upstreams map[string]Upstream) map[string]for
 	features := map[string]forward.Features{}
 	for name, u := range upstreams {
 		s.edge.Attach(name, u.Sender)
-		features[name] = upstream.Adapt(u.Sender).Features()
+		features[name] = u.Sender.Features()
 	}
 	s.features.Store(&features)
 	return features

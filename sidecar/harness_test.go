@@ -25,8 +25,8 @@ import (
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -89,7 +89,7 @@ type instance struct {
 
 // start runs a sidecar in dir with both doors open. Its upstreams are given by
 // name; one lane takes every topic to each of them.
-func start(t testing.TB, dir string, ups map[string]upstream.Sender, change func(*setup)) *instance {
+func start(t testing.TB, dir string, ups map[string]forward.Sender, change func(*setup)) *instance {
 	t.Helper()
 	s := setup{
 		Options: Options{
@@ -101,7 +101,7 @@ func start(t testing.TB, dir string, ups map[string]upstream.Sender, change func
 	for name, sender := range ups {
 		s.Upstreams[name] = Upstream{
 			Name: name, Sender: sender, Limit: spool.Limit{Messages: 100, Bytes: 1 << 20},
-			Backoff: upstream.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond, Random: func() float64 { return 0.5 }},
+			Backoff: forward.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond, Random: func() float64 { return 0.5 }},
 		}
 		s.Lanes = append(s.Lanes, LaneRule{Topics: []string{"*"}, Upstream: name})
 	}

@@ -15,14 +15,14 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/web"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // upstreamOf starts a sidecar whose upstream takes everything.
 func upstreamOf(t *testing.T, change func(*setup)) (*instance, *script) {
 	t.Helper()
 	up := newScript(nil)
-	return start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, change), up
+	return start(t, t.TempDir(), map[string]forward.Sender{"up": up}, change), up
 }
 
 func TestPostTakesAttributesFromHeadersAndQuery(t *testing.T) {
@@ -197,7 +197,7 @@ func TestBadTopicNamesReachNoFile(t *testing.T) { bubble(t, testBadTopicNamesRea
 func testBadTopicNamesReachNoFile(t *testing.T) {
 	dir := t.TempDir()
 	inside := filepath.Join(dir, "store")
-	s := start(t, inside, map[string]upstream.Sender{"up": newScript(nil)}, nil)
+	s := start(t, inside, map[string]forward.Sender{"up": newScript(nil)}, nil)
 	for _, name := range []string{
 		"../x", "..", ".", "/etc/x", "a/b", `a\b`, "a\x00b", strings.Repeat("x", 128), "a b", "ümlaut", "a.b", "*", "#",
 	} {
@@ -251,7 +251,7 @@ func TestOrderingKeyChoosesTheQueueAsJavaDoes(t *testing.T) {
 func testOrderingKeyChoosesTheQueueAsJavaDoes(t *testing.T) {
 	up := newScript(nil)
 	up.queues["orders"] = 16
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
+	s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, nil)
 	// key.hashCode() % 16, made positive, as SelectMessageQueueByHash computes it.
 	for key, want := range map[string]int32{"truck-7": 7, "truck-8": 6, "polygenelubricants": 0, "JFK": 15, "SFO": 12, "Aa": 0, "BB": 0} {
 		if got := s.must("orders", "x", "X-Sluice-Ordering-Key", key).Queue; got != want {

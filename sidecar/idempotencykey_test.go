@@ -10,7 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -76,7 +76,7 @@ func TestRequestWithAnIdempotencyKeyIsStoredOnce(t *testing.T) {
 func TestRepeatCompletesARequestThatWasStoredInPart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		up, lines := unreachable(), numbered("r", 40)
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, func(o *setup) {
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": up}, func(o *setup) {
 			o.Streams = streams.Settings{Policies: []streams.Policy{{Name: "s", Topics: []string{"t"}, MaxMessages: 10}}}
 		})
 		post := func() (int, string) {

@@ -21,8 +21,10 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 const (
@@ -127,8 +129,8 @@ func (n encrypted) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return secure, secure.HandshakeContext(ctx)
 }
 
-func signingSender(namesrv string, link *carrier, secure *tls.Config) *upstream.RocketMQ {
-	return sure(upstream.NewRocketMQ(upstream.RocketMQOptions{
+func signingSender(namesrv string, link *carrier, secure *tls.Config) *rocketmq.Driver {
+	return sure(rocketmq.New(rocketmq.Options{
 		NameServers: []string{namesrv}, Network: link, TLS: secure,
 		Signer: signature.NewSigner(signature.Credentials{AccessKey: "plant-gateways", SecretKey: "sesame"}),
 	}))
@@ -139,7 +141,7 @@ func startIdleEdge(t *testing.T, namesrv string, link *carrier, secure *tls.Conf
 	t.Helper()
 	return start(t, t.TempDir(), core(signingSender(namesrv, link, secure)), func(s *setup) {
 		u := s.Upstreams["core"]
-		u.Backoff = upstream.Backoff{Min: time.Second, Max: 15 * time.Second}
+		u.Backoff = forward.Backoff{Min: time.Second, Max: 15 * time.Second}
 		s.EdgeID, s.Upstreams["core"], s.Downlinks, s.DefaultQueues = "plant7-k2m4qx5a", u, downlink.Settings{}, 1
 		for _, topic := range downlinks {
 			s.Downlinks[topic] = downlink.Subscription{Upstream: "core", From: topic}
@@ -235,18 +237,18 @@ func actAsSluice(c *clienttest.Cluster) {
 	c.Control(protocol.ReportEdge, func(clienttest.Request) clienttest.Verdict { return clienttest.Refuse(protocol.Success, "") })
 }
 
-// noKeeper is an upstream.Keeper without a spool or a disk.
+// noKeeper is a forward.Keeper without a spool or a disk.
 type noKeeper struct{}
 
-func (noKeeper) Fingerprint(upstream.Source, int64) (int64, error) { return 0, upstream.ErrGone }
-func (noKeeper) KeepNote(upstream.Note)                            {}
-func (noKeeper) KeepRanges([]upstream.Range)                       {}
+func (noKeeper) Fingerprint(forward.Source, int64) (int64, error) { return 0, forward.ErrGone }
+func (noKeeper) KeepNotes([]forward.Note)                         {}
+func (noKeeper) KeepRanges([]forward.Range)                       {}
 
 // runWithoutSpool does what a sidecar does with a sender: it forwards a message of each topic, fetches the
 // downlinks' topics, and verifies and reports each minute. It returns the number of fetched messages.
-func runWithoutSpool(t *testing.T, sender *upstream.RocketMQ, topics, downlinks []string) *atomic.Int64 {
-	ledger := upstream.NewLedger(upstream.LedgerOptions{Edge: "plant7-k2m4qx5a", Keeper: noKeeper{}})
-	ledger.OnLoss(func(s upstream.Source) { t.Errorf("%v has lost messages", s) })
+func runWithoutSpool(t *testing.T, sender *rocketmq.Driver, topics, downlinks []string) *atomic.Int64 {
+	ledger := forward.NewLedger(forward.LedgerOptions{Edge: "plant7-k2m4qx5a", Keeper: noKeeper{}})
+	ledger.OnLoss(func(s forward.Source) { t.Errorf("%v has lost messages", s) })
 	sender.UseLedger(ledger)
 	running(t, sender.Run)
 	running(t, func(ctx context.Context) error {
@@ -260,7 +262,7 @@ func runWithoutSpool(t *testing.T, sender *upstream.RocketMQ, topics, downlinks 
 	})
 	time.Sleep(time.Second)
 	for _, topic := range topics {
-		sure(sender.Send(deadline(t), upstream.Batch{Source: upstream.Source{Topic: topic}, Messages: []message.Message{{Topic: topic, Body: []byte("x")}}}))
+		sure(forwardtest.Send(deadline(t), sender, forward.Batch{Source: forward.Source{Topic: topic}, Messages: []message.Message{{Topic: topic, Body: []byte("x")}}}))
 	}
 	settings, fetched := downlink.Settings{}, new(atomic.Int64)
 	for _, topic := range downlinks {

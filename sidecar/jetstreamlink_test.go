@@ -21,7 +21,8 @@ import (
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	natsdriver "github.com/sluicemq/sluice/upstream/jetstream"
 )
 
 // A distantHub is a JetStream server with the streams EDGE and COMMANDS, at the far end of a metered link.
@@ -54,8 +55,8 @@ func startDistantHub(t *testing.T, roundTrip time.Duration) *distantHub {
 	return h
 }
 
-func (h *distantHub) senders() map[string]upstream.Sender {
-	return map[string]upstream.Sender{"core": sure(upstream.NewNATS(upstream.NATSOptions{URL: h.url, Network: h, Stream: "EDGE"}))}
+func (h *distantHub) senders() map[string]forward.Sender {
+	return map[string]forward.Sender{"core": sure(natsdriver.New(natsdriver.Options{URL: h.url, Network: h, Stream: "EDGE"}))}
 }
 
 func (h *distantHub) Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -210,10 +211,10 @@ func TestIdleJetStreamDownlinkLeavesASilentServer(t *testing.T) {
 			Network: hub, server: strings.TrimPrefix(hub.url, "nats://"),
 			links: map[string]*carrier{"a:4222": {Network: hub}, "b:4222": {Network: hub}},
 		}
-		sender := sure(upstream.NewNATS(upstream.NATSOptions{URL: "nats://a:4222,nats://b:4222", Network: wan, Stream: "EDGE"}))
+		sender := sure(natsdriver.New(natsdriver.Options{URL: "nats://a:4222,nats://b:4222", Network: wan, Stream: "EDGE"}))
 		s := start(t, t.TempDir(), core(sender), func(o *setup) {
 			u := o.Upstreams["core"]
-			u.Backoff = upstream.Backoff{Min: time.Second, Max: 15 * time.Second}
+			u.Backoff = forward.Backoff{Min: time.Second, Max: 15 * time.Second}
 			o.Upstreams["core"] = u
 			o.Downlinks = downlink.Settings{"d": {Upstream: "core", Stream: "COMMANDS", From: "commands.0", To: "commands"}}
 		})

@@ -11,7 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // oneQueue makes new topics have one queue, and batches of at most n messages.
@@ -41,7 +41,7 @@ func testOrderIsKeptWhateverFailsWhere(t *testing.T) {
 	faults := []fault{
 		{"refused", func(at int) verdict { return verdict{store: at, accept: at, err: errScripted} }},
 		{"unavailable", func(at int) verdict {
-			return verdict{store: at, accept: at, err: fmt.Errorf("%w: gone", upstream.ErrUnavailable)}
+			return verdict{store: at, accept: at, err: fmt.Errorf("%w: gone", forward.ErrUnavailable)}
 		}},
 		// The answer was lost: everything is stored, and only a part is known to be.
 		{"doubt", func(at int) verdict { return verdict{store: size, accept: at, err: errScripted} }},
@@ -63,7 +63,7 @@ func testOrderIsKeptWhateverFailsWhere(t *testing.T) {
 		failed[topic] = true
 		return verdicts[topic]
 	})
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, oneQueue(size))
+	s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, oneQueue(size))
 	bodies := numbered("m", 3*size+1)
 	for topic := range verdicts {
 		s.mustLines(topic, "", bodies...)
@@ -91,7 +91,7 @@ func testCursorMovesOnlyWithAcknowledgement(t *testing.T) {
 		return verdict{store: 2, hang: true} // stored, and nobody hears of it
 	})
 	dir := t.TempDir()
-	s := start(t, dir, map[string]upstream.Sender{"up": up}, oneQueue(5))
+	s := start(t, dir, map[string]forward.Sender{"up": up}, oneQueue(5))
 	bodies := numbered("m", 5)
 	for _, body := range bodies[:2] {
 		s.must("orders", body)
@@ -116,13 +116,13 @@ func testCursorMovesOnlyWithAcknowledgement(t *testing.T) {
 		return verdict{store: 2, accept: 1, hang: true}
 	})
 	before := up.calls
-	s = start(t, dir, map[string]upstream.Sender{"up": up}, oneQueue(5))
+	s = start(t, dir, map[string]forward.Sender{"up": up}, oneQueue(5))
 	up.until(t, "the batch again", func() bool { return up.calls > before })
 	s.stop()
 	wantCursor(1)
 
 	up.rejudge(nil)
-	s = start(t, dir, map[string]upstream.Sender{"up": up}, oneQueue(5))
+	s = start(t, dir, map[string]forward.Sender{"up": up}, oneQueue(5))
 	s.mustLines("orders", "", bodies[2:]...)
 	up.has(t, "orders/0", 5)
 	up.wantBodies(t, "orders/0", 2, bodies)
@@ -153,6 +153,7 @@ func testNothingIsLostWhenStoppedAtAnyMoment(t *testing.T) {
 		return v
 	}
 	up := newScript(unreliable)
+	up.lockstep.Timeout = 50 * time.Millisecond
 	dir := t.TempDir()
 	change := func(s *setup) {
 		oneQueue(size)(s)
@@ -163,7 +164,7 @@ func testNothingIsLostWhenStoppedAtAnyMoment(t *testing.T) {
 	}
 	want := map[string][]string{}
 	for round := range rounds {
-		s := start(t, dir, map[string]upstream.Sender{"up": up}, change)
+		s := start(t, dir, map[string]forward.Sender{"up": up}, change)
 		for n := range 6 {
 			key := fmt.Sprintf("key-%d", random.IntN(5))
 			bodies := numbered(fmt.Sprintf("%s-r%d-n%d", key, round, n), 1+random.IntN(2*size))
@@ -184,7 +185,7 @@ func testNothingIsLostWhenStoppedAtAnyMoment(t *testing.T) {
 		s.stop()
 	}
 	up.rejudge(nil)
-	s := start(t, dir, map[string]upstream.Sender{"up": up}, change)
+	s := start(t, dir, map[string]forward.Sender{"up": up}, change)
 	doubles := 0
 	for id, bodies := range want {
 		up.has(t, id, len(bodies))
@@ -205,12 +206,12 @@ func testRejectedMessageIsParkedAndTheRestGoesOn(t *testing.T) {
 	up := newScript(func(_ int, _ string, batch []message.Message) verdict {
 		for i := range batch {
 			if strings.HasPrefix(string(batch[i].Body), "bad") {
-				return verdict{store: i, accept: i, err: fmt.Errorf("send: %w", &upstream.RejectedError{Reason: "too\nbig"})}
+				return verdict{store: i, accept: i, err: fmt.Errorf("send: %w", &forward.RejectedError{Reason: "too\nbig"})}
 			}
 		}
 		return take(len(batch))
 	})
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, oneQueue(4))
+	s := start(t, t.TempDir(), map[string]forward.Sender{"core": up}, oneQueue(4))
 	sent := s.mustLines("orders", "", "a", "bad-1", "b", "bad-2", "bad-3", "c", "d")
 	up.has(t, "orders/0", 4)
 	up.wantBodies(t, "orders/0", 1, []string{"a", "b", "c", "d"})
@@ -235,11 +236,11 @@ func TestRejectedMessageWithFullPropertiesIsParked(t *testing.T) {
 func testRejectedMessageWithFullPropertiesIsParked(t *testing.T) {
 	up := newScript(func(_ int, _ string, batch []message.Message) verdict {
 		if string(batch[0].Body) == "bad" {
-			return verdict{err: &upstream.RejectedError{Reason: strings.Repeat("no ", 1000)}}
+			return verdict{err: &forward.RejectedError{Reason: strings.Repeat("no ", 1000)}}
 		}
 		return take(1)
 	})
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, oneQueue(1))
+	s := start(t, t.TempDir(), map[string]forward.Sender{"core": up}, oneQueue(1))
 	s.must("orders", "bad", "X-Sluice-Key", strings.Repeat("k", 32255-len("KEYS\x01\x02"))) // the longest that a sidecar accepts
 	s.must("orders", "good")
 	up.has(t, "orders/0", 1)
@@ -254,7 +255,7 @@ func TestDeletedTopicStartsAnew(t *testing.T) { bubble(t, testDeletedTopicStarts
 
 func testDeletedTopicStartsAnew(t *testing.T) {
 	up := newScript(nil)
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, oneQueue(5))
+	s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, oneQueue(5))
 	before := numbered("before", 4)
 	s.mustLines("orders", "", before...)
 	up.has(t, "orders/0", 4)
@@ -289,7 +290,7 @@ func TestParkingGoesOnInAFullSpool(t *testing.T) {
 func testParkingGoesOnInAFullSpool(t *testing.T) {
 	const segment, limit = 64 << 10, 192 << 10
 	up := newScript(down)
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, func(o *setup) {
+	s := start(t, t.TempDir(), map[string]forward.Sender{"core": up}, func(o *setup) {
 		oneQueue(5)(o)
 		o.Spool.SegmentBytes, o.Spool.MaxBytes, o.Spool.MaxMessageBytes = segment, limit, 32<<10
 	})
@@ -299,7 +300,7 @@ func testParkingGoesOnInAFullSpool(t *testing.T) {
 		stored += s.fill("orders", 4<<10)
 		up.rejudge(func(_ int, _ string, batch []message.Message) verdict {
 			if batch[0].QueueOffset == bad {
-				return verdict{err: &upstream.RejectedError{Reason: "never"}}
+				return verdict{err: &forward.RejectedError{Reason: "never"}}
 			}
 			return take(len(batch))
 		})

@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // exchangeMQTT sends MQTT 5 packets on a new connection, each after the response to the one before, and returns the last response.
@@ -49,7 +49,7 @@ func TestQoS2MessageWhoseFlushFailsIsStoredOnce(t *testing.T) {
 		return nil
 	})
 	run := func() *instance {
-		return start(t, dir, map[string]upstream.Sender{"up": up}, func(s *setup) {
+		return start(t, dir, map[string]forward.Sender{"up": up}, func(s *setup) {
 			s.DefaultQueues, s.Spool.FS = 1, disk
 			s.MQTT.Listen, s.MQTT.Routes = "127.0.0.1:0", []mqtt.Route{{Filter: "#", Topic: "plant"}}
 		})

@@ -18,7 +18,8 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -77,8 +78,8 @@ func (h *webhook) want(t *testing.T, edge string, want []string) {
 	}
 }
 
-func httpUpstream(url string) map[string]upstream.Sender {
-	return map[string]upstream.Sender{"up": sure(upstream.NewHTTP(upstream.HTTPOptions{URL: url, Network: network}))}
+func httpUpstream(url string) map[string]forward.Sender {
+	return map[string]forward.Sender{"up": sure(httpdriver.New(httpdriver.Options{URL: url, Network: network}))}
 }
 
 // sidecarProducer returns a producer that the hub takes for another sidecar.
@@ -91,7 +92,7 @@ func relayedBy(edge string, bodies ...string) (all []message.Message) {
 		m := message.Message{Topic: "hooks", Body: []byte(body)}
 		m.SetProperty(message.PropertyShardingKey, "relay")
 		m.SetProperty(httpprops.RelayRequest, "POST /"+edge)
-		m.SetProperty(upstream.PropertyEdge, edge)
+		m.SetProperty(forward.PropertyEdge, edge)
 		all = append(all, m)
 	}
 	return all

@@ -11,11 +11,11 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func down(int, string, []message.Message) verdict {
-	return verdict{err: fmt.Errorf("%w: connection refused", upstream.ErrUnavailable)}
+	return verdict{err: fmt.Errorf("%w: connection refused", forward.ErrUnavailable)}
 }
 
 // fill posts messages of some size until the spool refuses one, and returns how
@@ -63,7 +63,7 @@ func TestProducersDoNotFeelAnUpstreamThatIsAway(t *testing.T) {
 func testProducersDoNotFeelAnUpstreamThatIsAway(t *testing.T) {
 	up := newScript(down)
 	dir := t.TempDir()
-	s := start(t, dir, map[string]upstream.Sender{"core": up}, oneQueue(50))
+	s := start(t, dir, map[string]forward.Sender{"core": up}, oneQueue(50))
 	bodies := numbered("m", 400)
 	s.mustLines("orders", "", bodies[:300]...)
 	for _, body := range bodies[300:350] {
@@ -79,7 +79,7 @@ func testProducersDoNotFeelAnUpstreamThatIsAway(t *testing.T) {
 	}
 	s.stop()
 
-	s = start(t, dir, map[string]upstream.Sender{"core": up}, oneQueue(50))
+	s = start(t, dir, map[string]forward.Sender{"core": up}, oneQueue(50))
 	if n := s.backlog("core", "orders"); n != 350 {
 		t.Errorf("backlog after a restart is %g, want 350", n)
 	}
@@ -107,7 +107,7 @@ func TestFullSpoolRefusesAndTakesAgainOnceDrained(t *testing.T) {
 func testFullSpoolRefusesAndTakesAgainOnceDrained(t *testing.T) {
 	const limit = 256 << 10
 	up := newScript(down)
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, func(o *setup) {
+	s := start(t, t.TempDir(), map[string]forward.Sender{"core": up}, func(o *setup) {
 		oneQueue(20)(o)
 		o.Spool.SegmentBytes, o.Spool.MaxBytes, o.Spool.MaxMessageBytes = 64<<10, limit, 32<<10
 	})
@@ -174,7 +174,7 @@ func TestEachUpstreamGetsAllAndWaitsForNoOther(t *testing.T) {
 
 func testEachUpstreamGetsAllAndWaitsForNoOther(t *testing.T) {
 	quick, slow := newScript(nil), newScript(down)
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"quick": quick, "slow": slow}, oneQueue(10))
+	s := start(t, t.TempDir(), map[string]forward.Sender{"quick": quick, "slow": slow}, oneQueue(10))
 	bodies := numbered("m", 30)
 	s.mustLines("orders", "", bodies...)
 	quick.has(t, "orders/0", 30)
@@ -199,7 +199,7 @@ func TestReloadedLanesTakeOverWhereTheOldOnesStopped(t *testing.T) {
 
 func testReloadedLanesTakeOverWhereTheOldOnesStopped(t *testing.T) {
 	first, second := newScript(nil), newScript(nil)
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"first": first, "second": second}, func(o *setup) {
+	s := start(t, t.TempDir(), map[string]forward.Sender{"first": first, "second": second}, func(o *setup) {
 		oneQueue(5)(o)
 		o.Lanes = []LaneRule{{Topics: []string{"plant-*"}, Upstream: "first"}}
 	})

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // The sidecar has fewer queues than the core, so one local queue feeds several upstream ones.
@@ -17,7 +17,7 @@ func TestForwardedMessagesArriveInTheQueueOfTheirPriority(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, oneQueue(10))
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": core.newSender()}, oneQueue(10))
 		s.must("jobs", "first")
 		s.drained("core", "jobs")
 		core.setQueues("jobs", 8)

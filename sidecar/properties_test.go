@@ -13,14 +13,15 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // senderTo returns a sender to the broker or sidecar behind a name server address.
-func senderTo(t *testing.T, namesrv string) upstream.Sender {
+func senderTo(t *testing.T, namesrv string) forward.Sender {
 	t.Helper()
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Network: network})
+	sender, err := rocketmq.New(rocketmq.Options{NameServers: []string{namesrv}, Network: network})
 	if err != nil {
 		t.Fatal(err)
 	}

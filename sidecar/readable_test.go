@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestStatusWaitsForDispatchAndProbesDoNot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": newScript(offline)}, func(s *setup) {
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": newScript(offline)}, func(s *setup) {
 			s.DefaultQueues = 1
 			s.Lanes = []LaneRule{{Topics: []string{"orders"}, Upstream: "core"}}
 		})

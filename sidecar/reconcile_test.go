@@ -8,9 +8,10 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 func TestReconcileKnowsDroppedDeadLettersAfterARename(t *testing.T) {
@@ -18,8 +19,8 @@ func TestReconcileKnowsDroppedDeadLettersAfterARename(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		startAs := func(name string) *instance {
-			sender := sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: network}))
-			return start(t, dir, map[string]upstream.Sender{name: sender}, oneQueue(10))
+			sender := sure(rocketmq.New(rocketmq.Options{NameServers: []string{core.namesrv}, Network: network}))
+			return start(t, dir, map[string]forward.Sender{name: sender}, oneQueue(10))
 		}
 		s := startAs("core")
 		s.mustLines("orders", "", "a", strings.Repeat("x", 100<<10), "b")
@@ -42,7 +43,7 @@ func TestReconcileAfterAReplayOfMessagesThatHadOvertaken(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, overtakingOnASlowLink)
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": core.newSender()}, overtakingOnASlowLink)
 		s.mustLines("t", "", numbered("old", 300)...)
 		time.Sleep(3 * time.Second)
 		s.must("t", "live")

@@ -13,8 +13,9 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -253,8 +254,8 @@ func TestBadDeployHealsUnlessALateArrivalIsWrong(t *testing.T) {
 				}
 				server.wantOnce(t, 2)
 				report := edge.sidecar.Status()
-				late := slices.ContainsFunc(report.Upstreams[0].Sender.Ranges, func(r upstream.Range) bool {
-					return r.Cause == upstream.CauseReordered && r.From == 0
+				late := slices.ContainsFunc(report.Upstreams[0].Sender.Ranges, func(r forward.Range) bool {
+					return r.Cause == forward.CauseReordered && r.From == 0
 				})
 				if !late || report.DeadLetters.Messages > 0 {
 					t.Errorf("%d dead letters, and the ranges are %+v", report.DeadLetters.Messages, report.Upstreams[0].Sender.Ranges)
@@ -323,7 +324,7 @@ func TestManySeriesCostFewRequestsInAnOutage(t *testing.T) {
 			})
 			edge := start(t, t.TempDir(), httpUpstream(server.url), func(s *setup) {
 				up := s.Upstreams["up"]
-				up.Backoff = upstream.Backoff{}
+				up.Backoff = forward.Backoff{}
 				s.Upstreams["up"] = up
 			})
 			for n := range 200 {
@@ -358,8 +359,8 @@ func TestLeftoverOfABatchIsNotTemplatedAgain(t *testing.T) {
 			}
 		})
 		server.setBroken(true)
-		sender := sure(upstream.NewHTTP(upstream.HTTPOptions{URL: server.url + "/write?db=a", Raw: true, Network: network}))
-		edge := start(t, t.TempDir(), map[string]upstream.Sender{"up": sender}, func(s *setup) { s.Lanes[0].Body = "t v={body}" })
+		sender := sure(httpdriver.New(httpdriver.Options{URL: server.url + "/write?db=a", Raw: true, Network: network}))
+		edge := start(t, t.TempDir(), map[string]forward.Sender{"up": sender}, func(s *setup) { s.Lanes[0].Body = "t v={body}" })
 		edge.post("/v1/topics/hooks/messages?split=lines&ordering_key=k", "text/plain", "1\nbad\n3\n")
 		time.Sleep(time.Second)
 		server.setBroken(false)

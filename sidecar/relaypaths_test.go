@@ -13,7 +13,8 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/web"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 var allRelayPaths = ingest.Settings{web.Name: {RelayPaths: []string{"/*"}}, rocketName: {RelayPaths: []string{"/*"}}}
@@ -33,7 +34,7 @@ func TestNoInputAcceptsAnUnlistedRequestInProperties(t *testing.T) {
 		s := start(t, t.TempDir(), nil, nil)
 		m := message.Message{Topic: "t", Body: []byte("x")}
 		m.SetProperty(httpprops.RelayRequest, "POST /query")
-		m.SetProperty(upstream.PropertyEdge, "other")
+		m.SetProperty(forward.PropertyEdge, "other")
 		for _, p := range []*client.Producer{newProducer(t, s.sidecar.RocketMQAddr().String()), sidecarProducer(t, s)} {
 			for _, batch := range [][]message.Message{{m}, {m, m}} {
 				_, err := p.SendTo(deadline(t), firstQueue("t"), batch...)
@@ -58,13 +59,13 @@ func TestNoInputAcceptsAnUnlistedRequestInProperties(t *testing.T) {
 }
 
 func TestStoredRequestWaitsUntilTheNextSidecarListsItsPath(t *testing.T) {
-	for name, upstreamTo := range map[string]func(hub *instance) map[string]upstream.Sender{
-		"http": func(hub *instance) map[string]upstream.Sender {
+	for name, upstreamTo := range map[string]func(hub *instance) map[string]forward.Sender{
+		"http": func(hub *instance) map[string]forward.Sender {
 			return httpUpstream(hub.http + "/v1/topics/{topic}/messages")
 		},
-		"rocketmq": func(hub *instance) map[string]upstream.Sender {
-			o := upstream.RocketMQOptions{NameServers: []string{hub.sidecar.RocketMQAddr().String()}, Network: network}
-			return map[string]upstream.Sender{"up": sure(upstream.NewRocketMQ(o))}
+		"rocketmq": func(hub *instance) map[string]forward.Sender {
+			o := rocketmq.Options{NameServers: []string{hub.sidecar.RocketMQAddr().String()}, Network: network}
+			return map[string]forward.Sender{"up": sure(rocketmq.New(o))}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

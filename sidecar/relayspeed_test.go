@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -77,8 +78,8 @@ func startWithRelayedBacklog(t *testing.T, order streams.Order, n int, paths ...
 		_ = server.Close()
 		time.Sleep(farRoundTrip)
 	})
-	sender := sure(upstream.NewHTTP(upstream.HTTPOptions{URL: "http://" + listener.Addr().String(), Network: network}))
-	i := start(t, t.TempDir(), map[string]upstream.Sender{"far": sender}, func(s *setup) {
+	sender := sure(httpdriver.New(httpdriver.Options{URL: "http://" + listener.Addr().String(), Network: network}))
+	i := start(t, t.TempDir(), map[string]forward.Sender{"far": sender}, func(s *setup) {
 		s.Ingest = allRelayPaths
 		u := s.Upstreams["far"]
 		u.Limit.Messages, u.FreshShare = 1024, 0.2

@@ -12,15 +12,16 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
-func (c *cluster) newSender() upstream.Sender {
+func (c *cluster) newSender() forward.Sender {
 	c.t.Helper()
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{c.namesrv}, Network: network})
+	sender, err := rocketmq.New(rocketmq.Options{NameServers: []string{c.namesrv}, Network: network})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -76,7 +77,7 @@ func TestARestoredBrokerGetsWhatItLostEvenWithoutTraffic(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
-		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s := start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		s.forward("core", "busy", "a b")
 		s.forward("core", "idle", "a")
 		restore := core.backup()
@@ -85,7 +86,7 @@ func TestARestoredBrokerGetsWhatItLostEvenWithoutTraffic(t *testing.T) {
 		s.forward("core", "young", "a b")
 		s.stop()
 		restore()
-		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s = start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		time.Sleep(time.Minute)
 		s.forward("core", "busy", "d")
 		core.wantBodies("busy", "a b c d")
@@ -99,7 +100,7 @@ func TestALossBeyondTheSpoolIsAProblemUntilItIsDismissed(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
-		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s := start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		s.forward("core", "t", "a")
 		restore := core.backup()
 		s.forward("core", "t", "b c d")
@@ -112,7 +113,7 @@ func TestALossBeyondTheSpoolIsAProblemUntilItIsDismissed(t *testing.T) {
 			t.Errorf("gaps %+v", gaps)
 		}
 		s.stop()
-		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s = start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		s.wantHealth(status.Degraded)
 		if n, err := s.sidecar.lanes.DismissProblems("other"); n != 0 || err != nil {
 			t.Errorf("dismissed %d of another upstream: %v", n, err)
@@ -135,7 +136,7 @@ func TestLostMessagesThatHadOvertakenAreSentAgain(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, overtakingOnASlowLink)
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": core.newSender()}, overtakingOnASlowLink)
 		want := numbered("old", 300)
 		s.mustLines("t", "", want...)
 		time.Sleep(3 * time.Second)
@@ -166,7 +167,7 @@ func TestReplaySendsAgainFromATimeAndReportsIt(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		s.forward("core", "t", "a b")
 		time.Sleep(time.Hour)
 		s.forward("core", "t", "c d")
@@ -178,7 +179,7 @@ func TestReplaySendsAgainFromATimeAndReportsIt(t *testing.T) {
 		core.wantBodies("t", "a b c d c d e")
 		core.wantBodies("other", "x")
 		ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges
-		if len(ranges) != 1 || ranges[0].Cause != upstream.CauseReplay || ranges[0].From != 2 || ranges[0].To != 4 {
+		if len(ranges) != 1 || ranges[0].Cause != forward.CauseReplay || ranges[0].From != 2 || ranges[0].To != 4 {
 			t.Errorf("ranges %+v", ranges)
 		}
 	})
@@ -188,7 +189,7 @@ func TestMovingToAnotherClusterIsNoLoss(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		old, next := startCluster(t), startCluster(t) // their brokers have the same name
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": old.newSender()}, singleQueue)
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": old.newSender()}, singleQueue)
 		s.forward("core", "t", "a b")
 		settings := s.sidecar.Settings()
 		u := settings.Upstreams["core"]
@@ -234,7 +235,7 @@ func TestALossIsFoundAfterACrashOfTheSidecarButFilteredMessagesAreNone(t *testin
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		filtering := func(s *setup) { s.DefaultQueues, s.Lanes[0].Filter = 1, "TAGS IS NULL" }
-		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, filtering)
+		s := start(t, dir, map[string]forward.Sender{"core": core.newSender()}, filtering)
 		s.forward("core", "lost", "a")
 		s.forward("core", "filtered", "a")
 		restore := core.backup()
@@ -245,7 +246,7 @@ func TestALossIsFoundAfterACrashOfTheSidecarButFilteredMessagesAreNone(t *testin
 		s.stop()
 		crash()
 		restore()
-		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, filtering)
+		s = start(t, dir, map[string]forward.Sender{"core": core.newSender()}, filtering)
 		time.Sleep(time.Minute)
 		core.wantBodies("lost", "a b c")
 		core.wantBodies("filtered", "a")
@@ -260,7 +261,7 @@ func TestADroppedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
-		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s := start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		s.forward("core", "t", "a "+strings.Repeat("x", 65<<10))
 		sure(s.sidecar.letters.Drop(t.Context(), deadletters.Selection{}))
 		time.Sleep(time.Minute)
@@ -269,7 +270,7 @@ func TestADroppedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 		crash()
 		core.stop()
 		core.start()
-		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s = start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		time.Sleep(time.Minute)
 		core.wantBodies("t", "a")
 		if ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges; len(ranges) != 0 {
@@ -284,7 +285,7 @@ func TestAReplayedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		padding := func(s *setup) { s.DefaultQueues, s.Lanes[0].Body = 1, "{body}"+strings.Repeat("x", 40<<10) }
-		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, padding)
+		s := start(t, dir, map[string]forward.Sender{"core": core.newSender()}, padding)
 		s.forward("core", "t", "a "+strings.Repeat("b", 30<<10))
 		s.parked("core", 1)
 		crash := forgetNotes(t, dir)
@@ -292,7 +293,7 @@ func TestAReplayedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 		crash()
 		core.stop()
 		core.start()
-		s = start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s = start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		sure(s.sidecar.letters.Replay(deadletters.Selection{}))
 		time.Sleep(time.Minute)
 		s.parked("core", 0)
@@ -306,14 +307,14 @@ func TestARenameAfterACrashKeepsTheBrokersCursorOfAQueueWithoutASavedOne(t *test
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
-		s := start(t, dir, map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s := start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		s.forward("core", "t", "a b")
 		time.Sleep(time.Second)
 		if err := s.spool.RemoveCursors("core", s.spool.Queue("t", 0)); err != nil {
 			t.Fatal(err)
 		}
 		s.stop()
-		s = start(t, dir, map[string]upstream.Sender{"central": core.newSender()}, singleQueue)
+		s = start(t, dir, map[string]forward.Sender{"central": core.newSender()}, singleQueue)
 		s.forward("central", "t", "c")
 		core.wantBodies("t", "a b c")
 	})
@@ -323,7 +324,7 @@ func TestARestoreToBeforeAReplayIsAPossibleLossOfOlderMessages(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core := startCluster(t)
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": core.newSender()}, singleQueue)
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		s.forward("core", "t", "a")
 		restore := core.backup()
 		s.forward("core", "t", "b")

@@ -9,7 +9,9 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // expectRequest sends a request of a client to the topic rpc, and checks the code and the remark of the response.
@@ -34,24 +36,24 @@ func TestRequestThatCanGetNoReplyIsRejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				core := startCluster(t)
-				toCore, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: network})
+				toCore, err := rocketmq.New(rocketmq.Options{NameServers: []string{core.namesrv}, Network: network})
 				if err != nil {
 					t.Fatal(err)
 				}
-				toJet, err := upstream.NewNATS(upstream.NATSOptions{
-					URL: startJetStream(t).URL(), Network: network, Stream: "EDGE", Subject: "edge.{topic}", Create: &upstream.StreamOptions{},
+				toJet, err := jetstream.New(jetstream.Options{
+					URL: startJetStream(t).URL(), Network: network, Stream: "EDGE", Subject: "edge.{topic}", Create: &jetstream.StreamOptions{},
 				})
 				if err != nil {
 					t.Fatal(err)
 				}
-				test(start(t, t.TempDir(), map[string]upstream.Sender{"core": toCore, "jet": toJet}, func(s *setup) {
+				test(start(t, t.TempDir(), map[string]forward.Sender{"core": toCore, "jet": toJet}, func(s *setup) {
 					for _, lane := range lanes {
 						lane.Topics = []string{"rpc"}
 						s.Lanes = append(s.Lanes, lane)
 					}
 					s.Lanes = s.Lanes[len(s.Upstreams):]
 					slow := s.Upstreams["core"]
-					slow.Backoff = upstream.Backoff{Min: time.Second, Max: time.Second}
+					slow.Backoff = forward.Backoff{Min: time.Second, Max: time.Second}
 					s.Upstreams["core"] = slow
 				}), core)
 			})

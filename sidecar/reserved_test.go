@@ -9,7 +9,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -80,11 +81,11 @@ func TestChainedSidecarRelaysGapRecords(t *testing.T) {
 func testChainedSidecar(t *testing.T, group string) {
 	bubble(t, func(t *testing.T) {
 		gateway, core := upstreamOf(t, oneQueue(10))
-		sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{gateway.sidecar.RocketMQAddr().String()}, Network: network, Group: group})
+		sender, err := rocketmq.New(rocketmq.Options{NameServers: []string{gateway.sidecar.RocketMQAddr().String()}, Network: network, Group: group})
 		if err != nil {
 			t.Fatal(err)
 		}
-		child := start(t, t.TempDir(), map[string]upstream.Sender{"gateway": sender}, func(s *setup) { s.EdgeID, s.DefaultQueues = "child", 1 })
+		child := start(t, t.TempDir(), map[string]forward.Sender{"gateway": sender}, func(s *setup) { s.EdgeID, s.DefaultQueues = "child", 1 })
 		child.must("orders", "x")
 		gap := streams.Gap{Topic: "orders", From: 0, To: 1, Count: 1, Upstream: "gateway", Cause: streams.Damaged}
 		if err := child.sidecar.streams.Lost(deadline(t), gap); err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // TestLocalGroupsTryAgainWhileTheUpstreamIsAway: what they fail to consume waits here, ends as
@@ -17,7 +17,7 @@ func TestLocalGroupsTryAgainWhileTheUpstreamIsAway(t *testing.T) {
 
 func testLocalGroupsTryAgainWhileTheUpstreamIsAway(t *testing.T) {
 	up := newScript(down)
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": up}, oneQueue(50))
+	s := start(t, t.TempDir(), map[string]forward.Sender{"core": up}, oneQueue(50))
 	s.must("orders", "broken")
 	c := newClient(t, s.sidecar.RocketMQAddr().String())
 	next := func(topic string) *message.Message {

@@ -10,8 +10,9 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -22,8 +23,8 @@ func TestRevivedMessagesCountAsBacklogAndKeepTheirOrder(t *testing.T) {
 			core, dir, host, link := startCluster(t), t.TempDir(), new(hostclock.Host), &carrier{Network: network}
 			boot := func(name string, ahead time.Duration) *instance {
 				host.Set(ahead)
-				sender := sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: link}))
-				return start(t, dir, map[string]upstream.Sender{name: sender}, slowRetries(func(s *setup) {
+				sender := sure(rocketmq.New(rocketmq.Options{NameServers: []string{core.namesrv}, Network: link}))
+				return start(t, dir, map[string]forward.Sender{name: sender}, slowRetries(func(s *setup) {
 					s.Spool.Clock, s.DefaultQueues = host.Boot(), 1
 					s.Streams.Policies = []streams.Policy{{Name: "s", Topics: []string{"t"}, TTL: time.Hour, Order: order}}
 				}))

@@ -11,19 +11,20 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func siteAddress(n int) string { return fmt.Sprintf("127.0.0.1:%d", 9000+n) }
 
-func rocketMQAt(address string) upstream.Sender {
-	return sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{address}, Network: network}))
+func rocketMQAt(address string) forward.Sender {
+	return sure(rocketmq.New(rocketmq.Options{NameServers: []string{address}, Network: network}))
 }
 
 // startSite runs sidecar n, with a route to each of the next ones. change may be nil.
 func startSite(t *testing.T, n int, change func(*LaneRule), next ...string) *instance {
-	ups := map[string]upstream.Sender{}
+	ups := map[string]forward.Sender{}
 	for i, address := range next {
 		ups[fmt.Sprint("next", i)] = rocketMQAt(address)
 	}
@@ -31,7 +32,7 @@ func startSite(t *testing.T, n int, change func(*LaneRule), next ...string) *ins
 		s.EdgeID, s.DefaultQueues, s.RocketMQ.Listen = fmt.Sprint("site", n), 1, siteAddress(n)
 		for i, rule := range s.Lanes {
 			u := s.Upstreams[rule.Upstream]
-			u.Backoff = upstream.Backoff{Min: time.Second, Max: 15 * time.Second}
+			u.Backoff = forward.Backoff{Min: time.Second, Max: 15 * time.Second}
 			if s.Upstreams[rule.Upstream] = u; change != nil {
 				change(&s.Lanes[i])
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // fillIdleRouter appends to a small store for as long as its Router admits a sidecar's messages, and returns the
@@ -21,7 +21,7 @@ func fillIdleRouter(t *testing.T) (err error) {
 	sp := sure(spool.Open(spool.Options{Dir: dir, SegmentBytes: 128 << 10, MaxBytes: storeBytes, MaxMessageBytes: 16 << 10, Core: true}))
 	o := broker.Options{Listen: "127.0.0.1:0", Network: network, Dir: dir, MaxMessageBytes: 8 << 10, Logger: slog.New(slog.DiscardHandler)}
 	engine := sure(broker.New(o, sp))
-	sender := sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{"127.0.0.1:1"}, Network: network}))
+	sender := sure(rocketmq.New(rocketmq.Options{NameServers: []string{"127.0.0.1:1"}, Network: network}))
 	router := sure(NewRouter(RouterOptions{Broker: &o, Settings: Settings{
 		Lanes:     []LaneRule{{Topics: []string{"*"}, Upstream: "lake"}},
 		Upstreams: map[string]Upstream{"lake": {Name: "lake", Sender: sender}},

@@ -9,7 +9,8 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 var errScripted = errors.New("scripted failure")
@@ -29,7 +30,8 @@ func take(n int) verdict { return verdict{store: n, accept: n} }
 // A script is an upstream that does what a test says, and remembers everything
 // that it stored, queue by queue, in order.
 type script struct {
-	queues map[string]int // of known topics
+	queues   map[string]int // of known topics
+	lockstep forwardtest.Lockstep
 
 	mu      sync.Mutex
 	judge   func(call int, topic string, batch []message.Message) verdict // nil: take all
@@ -57,13 +59,19 @@ func (s *script) Run(ctx context.Context) error {
 	return nil
 }
 
-func (s *script) Queues(_ context.Context, topic string) (int, error) { return s.queues[topic], nil }
+func (s *script) Features() forward.Features {
+	return forward.Features{Queues: func(_ context.Context, topic string) (int, error) { return s.queues[topic], nil }}
+}
 
-func (s *script) Stats() upstream.Stats { return upstream.Stats{} }
+func (s *script) Stats() forward.Stats { return forward.Stats{} }
 
-func (s *script) Reset(upstream.Remedy) {}
+func (s *script) Reset(forward.Remedy) {}
 
-func (s *script) Send(ctx context.Context, b upstream.Batch) (int, error) {
+func (s *script) Start(ctx context.Context, b forward.Batch) forward.Pending {
+	return s.lockstep.Start(ctx, b, s.send)
+}
+
+func (s *script) send(ctx context.Context, b forward.Batch) (int, error) {
 	topic, queue, batch := b.Source.Topic, b.Source.Queue, b.Messages
 	id := fmt.Sprintf("%s/%d", topic, queue)
 	v := s.begin(id, topic, batch)

@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
@@ -26,10 +26,14 @@ type meteredScript struct {
 	wire atomic.Uint64
 }
 
-func (m *meteredScript) Stats() upstream.Stats { return upstream.Stats{WireBytes: m.wire.Load()} }
+func (m *meteredScript) Stats() forward.Stats { return forward.Stats{WireBytes: m.wire.Load()} }
 
-func (m *meteredScript) Send(ctx context.Context, b upstream.Batch) (int, error) {
-	n, err := m.script.Send(ctx, b)
+func (m *meteredScript) Start(ctx context.Context, b forward.Batch) forward.Pending {
+	return m.lockstep.Start(ctx, b, m.send)
+}
+
+func (m *meteredScript) send(ctx context.Context, b forward.Batch) (int, error) {
+	n, err := m.script.send(ctx, b)
 	for i := range n {
 		m.wire.Add(uint64(b.Messages[i].StoreSize))
 	}
@@ -53,7 +57,7 @@ func newRehearsal(t *testing.T, s simulate.Scenario) *rehearsal {
 		t.Fatal(err)
 	}
 	disk.SetFree(500e9)
-	r.instance = start(t, dir, map[string]upstream.Sender{"core": r.up}, func(o *setup) {
+	r.instance = start(t, dir, map[string]forward.Sender{"core": r.up}, func(o *setup) {
 		o.RocketMQ, o.HTTP, o.DefaultQueues = RocketMQDoor{}, HTTPDoor{}, 1
 		o.Spool.FS, o.Spool.MaxBytes, o.Spool.SegmentBytes, o.Spool.PackQueues = disk, s.Store.Bytes, s.Store.SegmentBytes, true
 		for _, f := range s.Flows {
@@ -61,7 +65,7 @@ func newRehearsal(t *testing.T, s simulate.Scenario) *rehearsal {
 			o.Streams.Policies = append(o.Streams.Policies, f.Policy)
 		}
 		u := o.Upstreams["core"]
-		u.Backoff = upstream.Backoff{Min: time.Second, Max: time.Second, Random: func() float64 { return 0.7 }}
+		u.Backoff = forward.Backoff{Min: time.Second, Max: time.Second, Random: func() float64 { return 0.7 }}
 		u.Profiles = map[string]lanes.Profile{lanes.DefaultProfile: {Rate: s.Links[0].Rate}}
 		o.Upstreams["core"] = u
 	})

@@ -12,8 +12,10 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/jetstream"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // A deafNetwork loses all responses from the request with the body "unanswered" on, until deaf is cleared.
@@ -51,8 +53,8 @@ func (c deafConn) Read(p []byte) (int, error) {
 }
 
 // skipStoredMessage sends three messages, and skips the second after the upstream has stored it.
-func skipStoredMessage(t *testing.T, sender upstream.Sender, link *deafNetwork, stored func() []string) {
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": sender}, slowRetries(oneQueue(10)))
+func skipStoredMessage(t *testing.T, sender forward.Sender, link *deafNetwork, stored func() []string) {
+	s := start(t, t.TempDir(), map[string]forward.Sender{"core": sender}, slowRetries(oneQueue(10)))
 	s.must("orders", "a")
 	s.drained("core", "orders")
 	s.must("orders", "unanswered")
@@ -64,7 +66,7 @@ func skipStoredMessage(t *testing.T, sender upstream.Sender, link *deafNetwork, 
 	s.drained("core", "orders")
 
 	reason, ranges := s.parked("core", 1)[0].Reason, sender.Stats().Ranges
-	if !done.MayBeStored || !strings.Contains(reason, "upstream already") || len(ranges) != 1 || ranges[0].Cause != upstream.CauseSkipped {
+	if !done.MayBeStored || !strings.Contains(reason, "upstream already") || len(ranges) != 1 || ranges[0].Cause != forward.CauseSkipped {
 		t.Errorf("the outcome is %+v, with the reason %q and the ranges %+v", done, reason, ranges)
 	}
 	bodies := stored()
@@ -77,7 +79,7 @@ func TestSkipOfAMessageThatABrokerHasStored(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		core, link := startCluster(t), &deafNetwork{Network: network}
-		sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: link})
+		sender, err := rocketmq.New(rocketmq.Options{NameServers: []string{core.namesrv}, Network: link})
 		fixture.Must(t, err)
 		skipStoredMessage(t, sender, link, func() (bodies []string) {
 			for _, queue := range core.read("orders") {
@@ -94,7 +96,7 @@ func TestSkipOfAMessageThatJetStreamHasStored(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		jet, link := startJetStream(t), &deafNetwork{Network: network}
-		sender, err := upstream.NewNATS(upstream.NATSOptions{URL: jet.URL(), Network: link, Stream: "EDGE", Subject: "edge.{topic}", Create: &upstream.StreamOptions{}})
+		sender, err := jetstream.New(jetstream.Options{URL: jet.URL(), Network: link, Stream: "EDGE", Subject: "edge.{topic}", Create: &jetstream.StreamOptions{}})
 		fixture.Must(t, err)
 		skipStoredMessage(t, sender, link, func() (bodies []string) {
 			for _, m := range jet.read("EDGE") {

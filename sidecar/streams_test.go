@@ -9,7 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -34,7 +34,7 @@ func testWhatAnOutageDroppedIsReportedUpstream(t *testing.T) {
 		}
 		return take(len(batch))
 	})
-	i := start(t, t.TempDir(), map[string]upstream.Sender{"core": core}, func(s *setup) {
+	i := start(t, t.TempDir(), map[string]forward.Sender{"core": core}, func(s *setup) {
 		s.Lanes[0].Topics = []string{"metrics", "alarms"}
 		s.Streams.Policies = []streams.Policy{
 			{Name: "telemetry", Topics: []string{"metrics"}, MaxMessages: 5, WhenFull: streams.DropOldest},

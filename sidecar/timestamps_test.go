@@ -19,7 +19,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
 )
 
 // A datedSite is a sidecar with a wrong clock, whose readings have their true time as the body.
@@ -42,8 +43,8 @@ const (
 )
 
 func (s *datedSite) start(c *clock.Clock) {
-	sender := sure(upstream.NewHTTP(upstream.HTTPOptions{URL: "http://" + datedServer + "/in", Network: network}))
-	s.edge = start(s.t, s.dir, map[string]upstream.Sender{"up": sender}, slowRetries(func(o *setup) {
+	sender := sure(httpdriver.New(httpdriver.Options{URL: "http://" + datedServer + "/in", Network: network}))
+	s.edge = start(s.t, s.dir, map[string]forward.Sender{"up": sender}, slowRetries(func(o *setup) {
 		o.Spool.Clock, o.DefaultQueues, o.Lanes[0].Body = c, 1, "{time} {body}"
 	}))
 }
@@ -318,7 +319,7 @@ func TestOnlyTheBornTimeOfAnInputIsCorrected(t *testing.T) {
 			return take(len(batch))
 		})
 		host.Set(unsetClock)
-		i := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, func(s *setup) { s.Spool.Clock, s.DefaultQueues = host.Boot(), 1 })
+		i := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, func(s *setup) { s.Spool.Clock, s.DefaultQueues = host.Boot(), 1 })
 		i.must("readings", "from an input")
 		own := message.Message{Body: []byte("from a producer"), BornTimestamp: host.Now().UnixMilli()}
 		sure(i.sidecar.engine.Put(t.Context(), "readings", i.sidecar.RocketMQAddr(), []message.Message{own}))

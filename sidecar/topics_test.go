@@ -17,7 +17,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // intermittent is an upstream whose topics have 16 queues. It records bodies in arrival order.
@@ -31,7 +31,7 @@ func newIntermittent() *intermittent {
 	u := &intermittent{}
 	u.script = newScript(func(_ int, _ string, batch []message.Message) verdict {
 		if !u.online.Load() {
-			return verdict{err: upstream.ErrUnavailable}
+			return verdict{err: forward.ErrUnavailable}
 		}
 		for i := range batch {
 			u.arrived = append(u.arrived, string(batch[i].Body))
@@ -43,7 +43,7 @@ func newIntermittent() *intermittent {
 
 func (u *intermittent) Queues(context.Context, string) (int, error) {
 	if !u.online.Load() {
-		return 0, upstream.ErrUnavailable
+		return 0, forward.ErrUnavailable
 	}
 	return 16, nil
 }
@@ -65,7 +65,7 @@ func TestTopicFirstUsedOfflineGrowsOnlyIfNoKeyCanMove(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
 		dir, up := t.TempDir(), newIntermittent()
-		s := start(t, dir, map[string]upstream.Sender{"up": up}, nil)
+		s := start(t, dir, map[string]forward.Sender{"up": up}, nil)
 		s.setQueues("chosen", 2)
 		s.must("keyed", "x", "X-Sluice-Ordering-Key", "JFK")
 		if err := s.request(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "routed"}, nil).Err(); err != nil {
@@ -76,7 +76,7 @@ func TestTopicFirstUsedOfflineGrowsOnlyIfNoKeyCanMove(t *testing.T) {
 			s.must(topic, "x")
 		}
 		s.stop()
-		s = start(t, dir, map[string]upstream.Sender{"up": up}, nil)
+		s = start(t, dir, map[string]forward.Sender{"up": up}, nil)
 		up.online.Store(true)
 		time.Sleep(time.Minute)
 		for topic, queues := range want {
@@ -91,13 +91,13 @@ func TestUpstreamGrowthDoesNotMoveTheKeysOfRocketMQClients(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		dir, before, after := t.TempDir(), newScript(nil), newIntermittent()
 		before.queues = map[string]int{"rocketmq": 4, "http": 4}
-		s := start(t, dir, map[string]upstream.Sender{"up": before}, nil)
+		s := start(t, dir, map[string]forward.Sender{"up": before}, nil)
 		s.request(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: "rocketmq"}, nil)
 		s.must("http", "x")
 		time.Sleep(2 * topicInterval)
 		s.stop()
 		after.online.Store(true)
-		s = start(t, dir, map[string]upstream.Sender{"up": after}, nil)
+		s = start(t, dir, map[string]forward.Sender{"up": after}, nil)
 		s.must("rocketmq", "x")
 		s.must("http", "x")
 		if time.Sleep(2 * topicInterval); s.queues("rocketmq") != 4 || s.queues("http") != 16 {
@@ -109,7 +109,7 @@ func TestUpstreamGrowthDoesNotMoveTheKeysOfRocketMQClients(t *testing.T) {
 func TestTopicWithOneQueueKeepsIt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		up := newIntermittent()
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, oneQueue(10))
+		s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, oneQueue(10))
 		s.must("orders", "x")
 		up.online.Store(true)
 		if time.Sleep(time.Minute); s.queues("orders") != 1 {

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/sluicemq/sluice/sidecar/mqtt"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // The backup of topics.json lacks the newest topic. HTTP consumers must still get its messages, and
@@ -16,7 +16,7 @@ func TestLocalConsumersSurviveADamagedTopicTable(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		run := func() *instance {
-			return start(t, dir, map[string]upstream.Sender{"up": unreachable()}, func(s *setup) {
+			return start(t, dir, map[string]forward.Sender{"up": unreachable()}, func(s *setup) {
 				s.MQTT.Listen, s.MQTT.Routes = "127.0.0.1:0", []mqtt.Route{{Filter: "orders/#", Topic: "orders"}}
 				s.MQTT.Feeds = []mqtt.Feed{{Topic: "orders", Publish: "feed"}}
 			})

@@ -10,7 +10,9 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // requestCounts counts requests by their code.
@@ -45,13 +47,13 @@ func TestTheOtherRequestsOfATrickleDoNotGrowWithItsTopics(t *testing.T) {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				hub, link, topics := startCluster(t), &tap{Network: network}, numbered("t", count)
-				sender := sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{hub.namesrv}, Network: link}))
+				sender := sure(rocketmq.New(rocketmq.Options{NameServers: []string{hub.namesrv}, Network: link}))
 				runWithoutSpool(t, sender, topics, nil)
 				sent := count
 				trickle := func(n int, pause time.Duration) {
 					for range n {
 						m := message.Message{Topic: topics[sent%count], QueueOffset: int64(sent / count), Body: []byte("x")}
-						sure(sender.Send(deadline(t), upstream.Batch{Source: upstream.Source{Topic: m.Topic}, Messages: []message.Message{m}}))
+						sure(forwardtest.Send(deadline(t), sender, forward.Batch{Source: forward.Source{Topic: m.Topic}, Messages: []message.Message{m}}))
 						sent++
 						time.Sleep(pause)
 					}

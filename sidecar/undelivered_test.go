@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -39,7 +39,7 @@ func (i *instance) wantDrains(upstream, text string) {
 }
 
 func rejectAll(int, string, []message.Message) verdict {
-	return verdict{err: &upstream.RejectedError{Reason: "nothing pleases"}}
+	return verdict{err: &forward.RejectedError{Reason: "nothing pleases"}}
 }
 
 func offline(int, string, []message.Message) verdict { return verdict{err: errScripted} }
@@ -83,7 +83,7 @@ func TestDrainsWaitForDelayedMessages(t *testing.T) {
 func TestDrainOfAnUpstreamIgnoresOthersAndLaterMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		slow := newScript(offline)
-		s := start(t, t.TempDir(), map[string]upstream.Sender{"core": slow, "other": withoutTimer{newScript(nil)}}, func(s *setup) {
+		s := start(t, t.TempDir(), map[string]forward.Sender{"core": slow, "other": withoutTimer{newScript(nil)}}, func(s *setup) {
 			s.DefaultQueues = 1
 			s.Lanes = []LaneRule{{Topics: []string{"orders"}, Upstream: "core"}, {Topics: []string{"jobs"}, Upstream: "other"}}
 		})

@@ -24,7 +24,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	natsdriver "github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // A cluster is a name server and a broker of ours that can stop and start again
@@ -194,16 +196,16 @@ func TestRealUpstreamsGetEverythingInOrder(t *testing.T) {
 
 func testRealUpstreamsGetEverythingInOrder(t *testing.T) {
 	core, jet, dir := startCluster(t), startJetStream(t), t.TempDir()
-	senders := func() map[string]upstream.Sender {
-		toCore, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: network, Timeout: 3 * time.Second})
+	senders := func() map[string]forward.Sender {
+		toCore, err := rocketmq.New(rocketmq.Options{NameServers: []string{core.namesrv}, Network: network, Timeout: 3 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
-		toJet, err := upstream.NewNATS(upstream.NATSOptions{URL: jet.URL(), Network: network, Stream: "EDGE", Subject: "edge.{topic}", Create: &upstream.StreamOptions{}})
+		toJet, err := natsdriver.New(natsdriver.Options{URL: jet.URL(), Network: network, Stream: "EDGE", Subject: "edge.{topic}", Create: &natsdriver.StreamOptions{}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return map[string]upstream.Sender{"core": toCore, "jet": toJet}
+		return map[string]forward.Sender{"core": toCore, "jet": toJet}
 	}
 	sent, random := sentOrder{}, rand.New(rand.NewPCG(1, 0))
 	s := start(t, dir, senders(), nil)
@@ -261,7 +263,7 @@ func checkStream(t *testing.T, stored []*jetstream.RawStreamMsg, sent sentOrder)
 	t.Helper()
 	got := map[int32][]sentMessage{}
 	for _, m := range stored {
-		local, _, _ := strings.Cut(m.Header.Get(upstream.HeaderOrigin), "/")
+		local, _, _ := strings.Cut(m.Header.Get(natsdriver.HeaderOrigin), "/")
 		queue, err := strconv.Atoi(local)
 		if err != nil || m.Subject != "edge.orders" {
 			t.Fatalf("stream: message %d has subject %q and headers %v", m.Sequence, m.Subject, m.Header)
@@ -284,11 +286,11 @@ func TestBrokersRefusalsAreParked(t *testing.T) {
 
 func testBrokersRefusalsAreParked(t *testing.T) {
 	core := startCluster(t)
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: network})
+	sender, err := rocketmq.New(rocketmq.Options{NameServers: []string{core.namesrv}, Network: network})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"core": sender}, oneQueue(10))
+	s := start(t, t.TempDir(), map[string]forward.Sender{"core": sender}, oneQueue(10))
 	s.mustLines("orders", "", "a", strings.Repeat("x", 100<<10), "b")
 	s.drained("core", "orders")
 	var got []string
@@ -313,7 +315,7 @@ func TestSidecarStopsWhileItsUpstreamHangs(t *testing.T) {
 
 func testSidecarStopsWhileItsUpstreamHangs(t *testing.T) {
 	up := newScript(func(int, string, []message.Message) verdict { return verdict{hang: true} })
-	s := start(t, t.TempDir(), map[string]upstream.Sender{"up": up}, nil)
+	s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, nil)
 	s.must("orders", "x")
 	up.until(t, "a batch under way", func() bool { return up.calls > 0 })
 	stopped := make(chan struct{})

@@ -13,20 +13,23 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
+	natsdriver "github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 func TestTheCoreTellsAnEdgeHowWrongItsClockIs(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
-		sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{startCluster(t).namesrv}, Network: network})
+		sender, err := rocketmq.New(rocketmq.Options{NameServers: []string{startCluster(t).namesrv}, Network: network})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var host hostclock.Host
 		host.Set(8 * time.Hour)
 		c := host.Boot()
-		start(t, t.TempDir(), map[string]upstream.Sender{"core": sender}, func(s *setup) { s.Spool.Clock = c }).must("orders", "x")
+		start(t, t.TempDir(), map[string]forward.Sender{"core": sender}, func(s *setup) { s.Spool.Clock = c }).must("orders", "x")
 		time.Sleep(10 * time.Second)
 		if f := c.Fault(); f.Of != "upstream core" || f.Ahead.Round(time.Minute) != 8*time.Hour {
 			t.Errorf("got %+v", f)
@@ -65,10 +68,10 @@ func TestAnEdgeLearnsTheTimeBeforeItSendsOne(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				core, s := startCluster(t), &datedSite{t: t, dir: t.TempDir()}
 				run := func(c *clock.Clock) {
-					toCore := sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{core.namesrv}, Network: network}))
-					upstream.Adapt(toCore).Features().UseAgent(agent{})
-					toServer := sure(upstream.NewHTTP(upstream.HTTPOptions{URL: "http://" + datedServer + "/in", Network: network}))
-					s.edge = start(t, s.dir, map[string]upstream.Sender{"core": toCore, "up": toServer}, slowRetries(func(o *setup) {
+					toCore := sure(rocketmq.New(rocketmq.Options{NameServers: []string{core.namesrv}, Network: network}))
+					toCore.Features().UseAgent(agent{})
+					toServer := sure(httpdriver.New(httpdriver.Options{URL: "http://" + datedServer + "/in", Network: network}))
+					s.edge = start(t, s.dir, map[string]forward.Sender{"core": toCore, "up": toServer}, slowRetries(func(o *setup) {
 						o.Spool.Clock, o.DefaultQueues = c, 1
 						o.Lanes = []LaneRule{{Topics: []string{"*"}, Upstream: "core"}, {Topics: []string{"*"}, Upstream: "up", Body: "{time} {body}"}}
 					}))
@@ -105,8 +108,8 @@ func TestACoreThatIsAwayHoldsUpNoOtherUpstream(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var host hostclock.Host
 		host.Set(unsetClock)
-		away, local := sure(upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{"127.0.0.1:9876"}, Network: network})), newScript(nil)
-		start(t, t.TempDir(), map[string]upstream.Sender{"core": away, "local": local}, func(s *setup) {
+		away, local := sure(rocketmq.New(rocketmq.Options{NameServers: []string{"127.0.0.1:9876"}, Network: network})), newScript(nil)
+		start(t, t.TempDir(), map[string]forward.Sender{"core": away, "local": local}, func(s *setup) {
 			s.Spool.Clock, s.DefaultQueues = host.Boot(), 1
 		}).must("orders", "x")
 		time.Sleep(3 * time.Second)
@@ -122,8 +125,8 @@ func TestJetStreamTellsTheTimeBeforeTheFirstBatch(t *testing.T) {
 		j := startJetStream(t)
 		js := sure(jetstream.New(j.Connect()))
 		stream := sure(js.CreateStream(deadline(t), jetstream.StreamConfig{Name: "S", Subjects: []string{"sluice.>"}}))
-		sender := sure(upstream.NewNATS(upstream.NATSOptions{URL: j.URL(), Stream: "S", Network: network}))
-		i := start(t, t.TempDir(), map[string]upstream.Sender{"hub": sender}, func(s *setup) { s.Spool.Clock, s.Lanes[0].Body = host.Boot(), "{time}" })
+		sender := sure(natsdriver.New(natsdriver.Options{URL: j.URL(), Stream: "S", Network: network}))
+		i := start(t, t.TempDir(), map[string]forward.Sender{"hub": sender}, func(s *setup) { s.Spool.Clock, s.Lanes[0].Body = host.Boot(), "{time}" })
 		taken := time.Now()
 		i.must("readings", "x")
 		time.Sleep(time.Minute)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
@@ -19,7 +19,11 @@ type probedScript struct {
 	response error
 }
 
-func (p probedScript) Probe(context.Context) error { return p.response }
+func (p probedScript) Features() forward.Features {
+	features := p.script.Features()
+	features.Probe = func(context.Context) error { return p.response }
+	return features
+}
 
 func wantVitals(t *testing.T, i *instance, chosen string, want map[string]error) {
 	t.Helper()
@@ -33,7 +37,7 @@ func TestVitalsCombineProbesAndProblemsOfChosenUpstreams(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		failing := newScript(func(int, string, []message.Message) verdict { return verdict{err: errScripted} })
 		denied := errors.New("denied")
-		i := start(t, t.TempDir(), map[string]upstream.Sender{
+		i := start(t, t.TempDir(), map[string]forward.Sender{
 			"good": probedScript{newScript(nil), nil}, "denied": probedScript{newScript(nil), denied}, "failing": probedScript{failing, nil},
 		}, nil)
 		i.must("t", "x")

@@ -19,7 +19,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/internal/commands/waiting"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A commandedEdge stores its commands in the topic orders, and deletes what it need not keep after a minute.
@@ -44,7 +44,7 @@ func (e *commandedEdge) restart() {
 	if e.instance != nil {
 		e.stop()
 	}
-	e.instance = start(e.t, e.dir, map[string]upstream.Sender{"core": e.sender()}, func(s *setup) {
+	e.instance = start(e.t, e.dir, map[string]forward.Sender{"core": e.sender()}, func(s *setup) {
 		s.Spool.SegmentBytes, s.Spool.MaxMessageBytes, s.Spool.MaxAge = 64<<10, 32<<10, time.Minute
 		s.Downlinks, s.DefaultQueues, s.Lanes[0].Topics = downlink.Settings{"d": e.sub}, 1, []string{"orders"}
 		if e.change != nil {

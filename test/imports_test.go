@@ -75,7 +75,6 @@ var neighbours = map[string][]string{
 	"spool/archive":                       {"spool", "spool/offline", "spool/segment"},
 	"client":                              {"remoting", "internal/rocketmq/handler", "client/rebalance", "client/internal/offsetfile"},
 	"protocol":                            {"internal/text/javaprops", "protocol/message"},
-	"upstream":                            {"internal/fleet", "upstream/..."},
 	"upstream/rocketmq":                   {"internal/fleet", "upstream/fetch", "upstream/forward"},
 	"upstream/jetstream":                  {"upstream/fetch", "upstream/forward"},
 	"upstream/kafka":                      {"upstream/forward"},
@@ -204,7 +203,7 @@ func TestOnlyTheWiringKnowsConfigs(t *testing.T) {
 func TestLayersCatchViolations(t *testing.T) {
 	for _, tt := range []struct{ from, to string }{
 		{"spool", "broker"}, {"protocol/message", "protocol"}, {"configs", "cmd/sluice"}, {"namesrv", "sidecar"},
-		{"broker/topics", "broker/groups"}, {"upstream", "broker/topics"}, {"client/rebalance", "client"},
+		{"broker/topics", "broker/groups"}, {"upstream/forward", "broker/topics"}, {"client/rebalance", "client"},
 	} {
 		from, to := row(tt.from), row(tt.to)
 		if from < 0 || to < 0 || to > from || (to == from && neighbour(tt.from, tt.to)) {

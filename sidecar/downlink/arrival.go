@@ -18,8 +18,8 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/fetch"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -105,7 +105,7 @@ func (l *link) store(ctx context.Context, part string, arrivals []fetch.Message,
 			return nil
 		}
 		l.report(part, Blocked, fmt.Errorf("store in %s: %w", l.To, err))
-		if !wake.Sleep(ctx, upstream.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}.Delay(failures)) {
+		if !wake.Sleep(ctx, forward.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}.Delay(failures)) {
 			return ctx.Err()
 		}
 	}
@@ -131,7 +131,7 @@ func (l *link) sift(arrivals []fetch.Message, now fetch.Clock) (kept []fetch.Mes
 	for _, a := range arrivals {
 		ttl, age := l.TimeToLive(a.Properties), now.Since(a.Stored)
 		switch {
-		case !l.keepsTopics && (a.Properties[upstream.PropertyEdge] == l.o.Edge || identity.Path(a.Properties[PropertyVia]).Has(l.o.Edge)):
+		case !l.keepsTopics && (a.Properties[forward.PropertyEdge] == l.o.Edge || identity.Path(a.Properties[PropertyVia]).Has(l.o.Edge)):
 			l.looped.Add(1)
 			l.skipped(&a, outcome.Missed)
 		case outcome.IsOver(ttl, age):
@@ -159,7 +159,7 @@ func (l *link) local(a *fetch.Message, left time.Duration, upstreamNow time.Time
 	m.Key, m.Tag = props[message.PropertyKeys], props[message.PropertyTags]
 	m.WaitedLevel, _ = strconv.Atoi(props[message.PropertyDelay])
 	props[PropertyFrom], props[PropertyVia] = l.Upstream, identity.Path(props[PropertyVia]).Fetched(l.o.Edge)
-	if l.To == streams.GapTopic && props[origin.Property]+props[upstream.PropertyEdge] == "" {
+	if l.To == streams.GapTopic && props[origin.Property]+props[forward.PropertyEdge] == "" {
 		props[origin.Property] = l.Upstream // else it would pass for a gap record of this sidecar
 	}
 	if left > 0 {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/fetch"
+	"github.com/sluicemq/sluice/upstream/jetstream"
 )
 
 const (
@@ -33,7 +33,7 @@ func TestBodyThatCannotBeDecompressedIsStoredAsItCame(t *testing.T) {
 	arrivals := []fetch.Message{
 		zstdZeros(t, 1001),
 		{Body: []byte("corrupt"), SysFlag: lz4Flag},
-		{Body: []byte("unknown"), Properties: map[string]string{upstream.HeaderEncoding: "br"}},
+		{Body: []byte("unknown"), Properties: map[string]string{jetstream.HeaderEncoding: "br"}},
 	}
 	if err := l.Store(t.Context(), fetch.Whole, arrivals, fetch.Clock{}); err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestBodyThatCannotBeDecompressedIsStoredAsItCame(t *testing.T) {
 			t.Errorf("message %d has flag %#x and body %q", i, m.SysFlag, m.Body)
 		}
 	}
-	if got := message.ParseProperties((*stored)[2].Encoded)[upstream.HeaderEncoding]; got != "br" {
+	if got := message.ParseProperties((*stored)[2].Encoded)[jetstream.HeaderEncoding]; got != "br" {
 		t.Errorf("the unknown encoding became %q", got)
 	}
 }
@@ -64,7 +64,7 @@ func TestBatchIsDecompressedInBoundedParts(t *testing.T) {
 func TestUniqueKeyIsTheMessageID(t *testing.T) {
 	l, _ := testLink(0, nil)
 	a := fetch.Message{ID: "derived", Properties: map[string]string{message.PropertyUniqueKey: "key"}}
-	if m := l.local(&a, 0, a.Stored); m.ID != "key" || bytes.Contains(m.Encoded, []byte(upstream.HeaderUniqueKey)) {
+	if m := l.local(&a, 0, a.Stored); m.ID != "key" || bytes.Contains(m.Encoded, []byte(jetstream.HeaderUniqueKey)) {
 		t.Errorf("id %q, properties %q", m.ID, m.Encoded)
 	}
 }

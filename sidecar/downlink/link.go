@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/fetch"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A link is a subscription at work.
@@ -76,7 +76,7 @@ func (l *link) run(ctx context.Context) {
 // Retry calls attempt again and again until ctx ends, after pauses that grow while the
 // attempts are short and store nothing. The channel from nextReroute, which may be nil, ends a pause.
 func (l *link) Retry(ctx context.Context, part string, nextReroute func() <-chan struct{}, attempt func(context.Context) error) {
-	backoff := upstream.Backoff{Min: l.MinBackoff, Max: l.MaxBackoff}
+	backoff := forward.Backoff{Min: l.MinBackoff, Max: l.MaxBackoff}
 	for failures := 0; ; failures++ {
 		began, stored := time.Now(), l.stored.Load()
 		var rerouted <-chan struct{}

@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/fetch"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A recordingSender logs each call of its Fetcher's Use.
 type recordingSender struct {
-	upstream.Sender
+	forward.Sender
 	fetch.Fetcher
 	name  string
 	calls *[]string

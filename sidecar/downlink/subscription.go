@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/identity"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/fetch"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A Subscription says what is fetched from an upstream, and where it is stored.
 type Subscription struct {
 	Upstream string // its name
-	// Sender knows the way there: an *upstream.RocketMQ or an *upstream.NATS, which need not run, or one of upstream.NewMQTT.
-	Sender upstream.Sender
+	// Sender knows the way there, in its Features.Downlinks.
+	Sender forward.Sender
 
 	From   string // a RocketMQ topic, a NATS subject or an MQTT filter; all may have wildcards
 	Tags   string // RocketMQ: "a || b"; default all
@@ -29,7 +29,7 @@ type Subscription struct {
 	To  string        // the local topic; default From
 	TTL time.Duration // from when the upstream stored a message; 0: only what messages say themselves
 
-	MinBackoff, MaxBackoff time.Duration // see upstream.Backoff
+	MinBackoff, MaxBackoff time.Duration // see forward.Backoff
 
 	pattern     string // of RocketMQ topics: From, or the one that has matched From; else empty
 	keepsTopics bool   // see fetch.Subscription
@@ -46,7 +46,7 @@ func (s Subscription) fetcher() fetch.Fetcher {
 	if s.Sender == nil {
 		return nil
 	}
-	return upstream.Adapt(s.Sender).Features().Downlinks
+	return s.Sender.Features().Downlinks
 }
 
 // withDefaults sets the defaults that all kinds of upstream share.

@@ -10,8 +10,8 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/streams"
 	"github.com/sluicemq/sluice/upstream/undelivered"
@@ -90,7 +90,7 @@ type Upstream struct {
 // Forgotten counts the messages that the upstream acknowledged and no longer knows of.
 func (u *Upstream) Forgotten() (messages int64) {
 	for _, r := range u.Sender.Ranges {
-		if r.Cause == upstream.CauseUpstreamLost {
+		if r.Cause == forward.CauseUpstreamLost {
 			messages += r.Messages()
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // daysAgo is the time of the oldest readings, as if the outage had begun then.
@@ -70,7 +70,7 @@ type status struct {
 	DeadLetters       struct{ Messages int } `json:"dead_letters"`
 	Upstreams         []struct {
 		Forwarded int
-		Sender    struct{ Ranges []upstream.Range }
+		Sender    struct{ Ranges []forward.Range }
 	}
 }
 

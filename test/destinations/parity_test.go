@@ -23,7 +23,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/test/harness"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 var (
@@ -214,7 +214,7 @@ func (e *edge) awaitProgress(done func(status) bool) {
 // possibleDuplicates returns the number of messages in the ranges that are reported as possibly duplicated.
 func (s status) possibleDuplicates() (messages int) {
 	for _, r := range s.Upstreams[0].Sender.Ranges {
-		if r.Cause == upstream.CauseUnanswered || r.Cause == upstream.CauseRestart {
+		if r.Cause == forward.CauseUnanswered || r.Cause == forward.CauseRestart {
 			messages += int(r.Messages())
 		}
 	}

@@ -27,7 +27,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/test/harness"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A mosquitto is Debian's server, with a subscriber to all topics.
@@ -251,7 +251,7 @@ func TestForwardingToMosquittoSurvivesKillsAndCuts(t *testing.T) {
 	checkArrivals(t, m.collect(), places, rangesOf(f.await(drained)))
 }
 
-func rangesOf(r *status.Report) (ranges []upstream.Range) {
+func rangesOf(r *status.Report) (ranges []forward.Range) {
 	for _, u := range r.Upstreams {
 		ranges = append(ranges, u.Sender.Ranges...)
 	}
@@ -259,12 +259,12 @@ func rangesOf(r *status.Report) (ranges []upstream.Range) {
 }
 
 // checkArrivals requires each message, its first copy in the order of its queue, and a report of any other.
-func checkArrivals(t *testing.T, arrivals []*packets.PublishPacket, places map[string]place, ranges []upstream.Range) {
+func checkArrivals(t *testing.T, arrivals []*packets.PublishPacket, places map[string]place, ranges []forward.Range) {
 	seen, next := map[string]bool{}, map[string]int64{}
 	for _, a := range arrivals {
 		body, p := string(a.Payload), places[string(a.Payload)]
 		queue := fmt.Sprint(a.TopicName, "/", p.Queue)
-		reported := slices.ContainsFunc(ranges, func(r upstream.Range) bool {
+		reported := slices.ContainsFunc(ranges, func(r forward.Range) bool {
 			return r.Source.Topic == a.TopicName && r.Source.Queue == p.Queue && r.From <= p.Offset && p.Offset < r.To
 		})
 		if seen[body] && !reported || !seen[body] && p.Offset != next[queue] {

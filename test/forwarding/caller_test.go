@@ -14,7 +14,6 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
@@ -101,7 +100,7 @@ func (c *contract) start() {
 	ledger.OnLoss(func(s forward.Source) { c.wake(s.Queue) })
 	sender, err := c.cluster.newSender(c.link)
 	must(c.t, err)
-	c.sender = upstream.Adapt(sender)
+	c.sender = sender
 	c.sender.Features().UseLedger(ledger)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/memnet"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // maxBody is the size above which every upstream rejects a message permanently.
@@ -18,7 +18,7 @@ type cluster interface {
 	// settings returns the upstream's keys that reach the cluster at a host.
 	settings(host string) object
 	// newSender returns a driver that reaches the cluster over the link.
-	newSender(l *link) (upstream.Sender, error)
+	newSender(l *link) (forward.Sender, error)
 	// stored returns the cluster's messages, each partition in its order.
 	stored() []record
 	// crashDuring stops a server during work, and starts it again after downtime.

@@ -19,7 +19,8 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
 )
 
 // An httpEndpoint is the way to an HTTP server.
@@ -35,8 +36,8 @@ func (e *httpEndpoint) settings(host string) object {
 	return object{"kind": "http", "url": e.url(host), "format": e.format}
 }
 
-func (e *httpEndpoint) newSender(l *link) (upstream.Sender, error) {
-	return upstream.NewHTTP(upstream.HTTPOptions{URL: e.url(linkHost), Lines: e.format == configs.FormatLines, Network: l})
+func (e *httpEndpoint) newSender(l *link) (forward.Sender, error) {
+	return httpdriver.New(httpdriver.Options{URL: e.url(linkHost), Lines: e.format == configs.FormatLines, Network: l})
 }
 
 // A webhook is an HTTP server that stores whatever it does not refuse.

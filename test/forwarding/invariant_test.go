@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -37,7 +37,7 @@ func (s *sent) within(topic string, queue int, from, to int64) bool {
 	return s.topic == topic && s.queue == queue && from <= s.offset && s.offset < to
 }
 
-func (s *sent) inRange(r upstream.Range) bool {
+func (s *sent) inRange(r forward.Range) bool {
 	return r.Source.Spooled() && s.within(r.Source.Topic, r.Source.Queue, r.From, r.To)
 }
 
@@ -49,9 +49,9 @@ func (s *sent) String() string {
 type history struct {
 	sent       []*sent
 	stored     []record
-	ranges     map[upstream.Range]bool // that the status has shown at any time
-	unresolved []upstream.Range        // in the last status
-	gaps       []streams.Gap           // that arrived upstream
+	ranges     map[forward.Range]bool // that the status has shown at any time
+	unresolved []forward.Range        // in the last status
+	gaps       []streams.Gap          // that arrived upstream
 	letters    []deadletters.Letter
 	handled    []deadletters.Letter // that the operator has dropped or replayed
 	// What a reported range can excuse in this run.
@@ -118,7 +118,7 @@ func (h *history) check() verdict {
 		earlier[k] = append(earlier[k], s)
 	}
 	for r := range h.ranges {
-		if r.Cause == upstream.CauseUpstreamLost && h.mayLose == nil {
+		if r.Cause == forward.CauseUpstreamLost && h.mayLose == nil {
 			v.addf("false report of a loss", "%s [%d, %d)", r.Source.Key(), r.From, r.To)
 		}
 	}
@@ -205,9 +205,9 @@ func (h *history) inGap(s *sent, cause streams.Cause) bool {
 }
 
 func TestCheckFindsEachViolation(t *testing.T) {
-	second := upstream.Range{Source: upstream.Source{Topic: metrics}, From: 1, To: 2}
+	second := forward.Range{Source: forward.Source{Topic: metrics}, From: 1, To: 2}
 	report := func(h *history) {
-		h.ranges, h.unresolved = map[upstream.Range]bool{second: true}, []upstream.Range{second}
+		h.ranges, h.unresolved = map[forward.Range]bool{second: true}, []forward.Range{second}
 	}
 	for _, c := range []struct {
 		name    string
@@ -222,7 +222,7 @@ func TestCheckFindsEachViolation(t *testing.T) {
 		{"loss beside the range", []int{0, 1}, report, "lost"},
 		{"loss that the spool could repair", []int{0, 2}, func(h *history) { report(h); h.mayLose = nil }, "lost"},
 		{"false alarm", []int{0, 1, 2}, func(h *history) {
-			h.ranges, h.mayLose = map[upstream.Range]bool{{Cause: upstream.CauseUpstreamLost}: true}, nil
+			h.ranges, h.mayLose = map[forward.Range]bool{{Cause: forward.CauseUpstreamLost}: true}, nil
 		}, "false report of a loss"},
 		{"overflow", []int{0, 2}, func(h *history) { h.gaps = []streams.Gap{{Topic: metrics, From: 1, To: 2, Cause: streams.Overflowed}} }, ""},
 		{"discard that nobody ordered", []int{0, 2}, func(h *history) { h.gaps = []streams.Gap{{Topic: metrics, From: 1, To: 2, Cause: streams.Discarded}} }, "lost"},

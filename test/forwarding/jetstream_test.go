@@ -11,7 +11,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	natsdriver "github.com/sluicemq/sluice/upstream/jetstream"
 )
 
 const streamName = "EDGE"
@@ -49,8 +50,8 @@ func (c *jetStreamCluster) settings(host string) object {
 	return object{"kind": "nats", "url": strings.Replace(c.server.URL(), linkHost, host, 1), "stream": streamName}
 }
 
-func (c *jetStreamCluster) newSender(l *link) (upstream.Sender, error) {
-	return upstream.NewNATS(upstream.NATSOptions{URL: c.server.URL(), Stream: streamName, Subject: streamName + ".{topic}", Network: l})
+func (c *jetStreamCluster) newSender(l *link) (forward.Sender, error) {
+	return natsdriver.New(natsdriver.Options{URL: c.server.URL(), Stream: streamName, Subject: streamName + ".{topic}", Network: l})
 }
 
 func (c *jetStreamCluster) stored() (records []record) {

@@ -13,7 +13,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/kafka"
 )
 
 // A kafkaCluster is a model of Kafka, whose JVM cannot run in virtual time.
@@ -58,8 +59,8 @@ func (c *kafkaCluster) settings(host string) object {
 	return object{"kind": "kafka", "transactions": !idempotent, "url": strings.Replace(c.URL(), linkHost, host, 1)}
 }
 
-func (c *kafkaCluster) newSender(l *link) (upstream.Sender, error) {
-	return upstream.NewKafka(upstream.KafkaOptions{URL: c.URL(), Network: l, NoTransactions: c.mode == kafkaIdempotent})
+func (c *kafkaCluster) newSender(l *link) (forward.Sender, error) {
+	return kafka.New(kafka.Options{URL: c.URL(), Network: l, NoTransactions: c.mode == kafkaIdempotent})
 }
 
 func (c *kafkaCluster) stored() (records []record) {

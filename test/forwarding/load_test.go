@@ -14,7 +14,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestLoadsFillTheLinkAndLetAlarmsPass(t *testing.T) {
@@ -84,7 +84,7 @@ func (l load) start(t *testing.T) *model {
 		m.config.cluster = m.kind.start(t, m.network, "east", linkHost)
 	}
 	m.link = newLink(t, m.network, m.kind, l.roundTrip/2)
-	m.link.bandwidth, m.history.ranges = l.bandwidth, map[upstream.Range]bool{}
+	m.link.bandwidth, m.history.ranges = l.bandwidth, map[forward.Range]bool{}
 	m.sidecar = newSidecar(t, m.link)
 	text, err := json.Marshal(object{"roles": []string{"sidecar"}, "sidecar": object{
 		"store": object{"segment": "8MiB", "index": false}, "max_message": "64KiB", "default_queues": 1,

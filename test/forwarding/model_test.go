@@ -17,8 +17,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -151,7 +151,7 @@ func runModel(t *testing.T, k kind, seed uint64) {
 
 func newModel(t *testing.T, k kind, rng *rand.Rand) *model {
 	m := &model{t: t, kind: k, network: memnet.New(), sendsOversized: rng.IntN(3) > 0}
-	m.history = history{ranges: map[upstream.Range]bool{}, mayDuplicate: !k.deduplicates, mayReorder: !k.keepsOrder, unordered: k.unordered}
+	m.history = history{ranges: map[forward.Range]bool{}, mayDuplicate: !k.deduplicates, mayReorder: !k.keepsOrder, unordered: k.unordered}
 	m.clusters = []cluster{m.startCluster("east", linkHost, rng), m.startCluster("west", linkHost, rng)}
 	m.sendsBad = k.refusals != nil && rng.IntN(4) > 0
 	m.link = newLink(t, m.network, k, pick[time.Duration](rng, 1, 20, 100, 300)*time.Millisecond)
@@ -261,7 +261,7 @@ func (m *model) collect() {
 	// An upstream can lose gap records too. If that is reported, the sidecar's own list counts.
 	// So it does if a gap record has become a dead letter.
 	parkedGap := slices.ContainsFunc(h.letters, func(l deadletters.Letter) bool { return l.Topic == streams.GapTopic })
-	if m.mayFilterGaps || parkedGap || slices.ContainsFunc(h.unresolved, func(r upstream.Range) bool { return r.Source.Topic == streams.GapTopic }) {
+	if m.mayFilterGaps || parkedGap || slices.ContainsFunc(h.unresolved, func(r forward.Range) bool { return r.Source.Topic == streams.GapTopic }) {
 		var local streams.Gaps
 		must(m.t, m.sidecar.control("GET /v1/gaps", nil, &local))
 		m.t.Logf("the upstream may lack gap records; adding the sidecar's %d", len(local.Gaps))

@@ -13,7 +13,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/mqtt"
 )
 
 // An mqttCluster is one server with mosquitto's default Receive Maximum. Under 3.1.1 it announces no limit, and
@@ -50,8 +51,8 @@ func (c *mqttCluster) settings(host string) object {
 	return object{"kind": "mqtt", "url": "mqtt://" + strings.Replace(c.server.Address(), linkHost, host, 1), "mqtt_version": c.version, "qos": c.qos}
 }
 
-func (c *mqttCluster) newSender(l *link) (upstream.Sender, error) {
-	return upstream.NewMQTT(upstream.MQTTOptions{URL: "mqtt://" + c.server.Address(), Version: c.version, QoS: c.qos, Network: l})
+func (c *mqttCluster) newSender(l *link) (forward.Sender, error) {
+	return mqtt.New(mqtt.Options{URL: "mqtt://" + c.server.Address(), Version: c.version, QoS: c.qos, Network: l})
 }
 
 func (c *mqttCluster) stored() (records []record) {

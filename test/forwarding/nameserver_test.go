@@ -13,7 +13,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 const (
@@ -61,8 +62,8 @@ func (s *nameServer) settings(host string) object {
 	return object{"kind": "rocketmq", "namesrv": []string{net.JoinHostPort(host, s.port)}}
 }
 
-func (s *nameServer) newSender(l *link) (upstream.Sender, error) {
-	return upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{net.JoinHostPort(linkHost, s.port)}, Network: l})
+func (s *nameServer) newSender(l *link) (forward.Sender, error) {
+	return rocketmq.New(rocketmq.Options{NameServers: []string{net.JoinHostPort(linkHost, s.port)}, Network: l})
 }
 
 // changeRoute changes the queue counts. One broker may leave the route, and keeps running.

@@ -9,7 +9,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/pgtest"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/postgres"
 )
 
 // A postgresCluster is a model of PostgreSQL, with a constraint on the size of bodies.
@@ -42,8 +43,8 @@ func (c *postgresCluster) settings(host string) object {
 	return object{"kind": "postgres", "table": "readings", "url": strings.Replace(c.URL(), linkHost, host, 1)}
 }
 
-func (c *postgresCluster) newSender(l *link) (upstream.Sender, error) {
-	return upstream.NewPostgres(upstream.PostgresOptions{URL: c.URL(), Table: "readings", Network: l})
+func (c *postgresCluster) newSender(l *link) (forward.Sender, error) {
+	return postgres.New(postgres.Options{URL: c.URL(), Table: "readings", Network: l})
 }
 
 func (c *postgresCluster) stored() (records []record) {

@@ -21,7 +21,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/test/harness"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // An apacheUpstream is Apache's broker with a client that configures and reads it directly.
@@ -95,7 +97,7 @@ func (a *apacheUpstream) set(t *testing.T, key, value, original string) (restore
 
 // A forwarding is a new sender and a new upstream topic with one queue.
 type forwarding struct {
-	*upstream.RocketMQ
+	*rocketmq.Driver
 	apache  *apacheUpstream
 	queue   protocol.MessageQueue
 	create  *protocol.CreateTopicRequest
@@ -121,9 +123,9 @@ func (a *apacheUpstream) forwardTo(t *testing.T, namesrv, topicType string) *for
 	return &forwarding{RocketMQ: a.sender(t, namesrv), apache: a, create: h, namesrv: namesrv, queue: protocol.MessageQueue{Topic: h.Topic, BrokerName: "broker-a"}}
 }
 
-func (a *apacheUpstream) sender(t *testing.T, namesrv string) *upstream.RocketMQ {
+func (a *apacheUpstream) sender(t *testing.T, namesrv string) *rocketmq.Driver {
 	t.Helper()
-	s, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{namesrv}, Signer: a.signer, Timeout: bootTime})
+	s, err := rocketmq.New(rocketmq.Options{NameServers: []string{namesrv}, Signer: a.signer, Timeout: bootTime})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,13 +148,13 @@ func (f *forwarding) delayed(body string, due time.Time) message.Message {
 	return f.message(body, message.PropertyTimerDeliverMillis, strconv.FormatInt(due.UnixMilli(), 10))
 }
 
-func (f *forwarding) batch(ms ...message.Message) upstream.Batch {
-	return upstream.Batch{Source: upstream.Source{Topic: f.queue.Topic}, Messages: ms}
+func (f *forwarding) batch(ms ...message.Message) forward.Batch {
+	return forward.Batch{Source: forward.Source{Topic: f.queue.Topic}, Messages: ms}
 }
 
 func (f *forwarding) send(t *testing.T, ms ...message.Message) {
 	t.Helper()
-	if n, err := f.Send(t.Context(), f.batch(ms...)); n != len(ms) || err != nil {
+	if n, err := forwardtest.Send(t.Context(), f, f.batch(ms...)); n != len(ms) || err != nil {
 		t.Fatalf("accepted %d of %d: %v", n, len(ms), err)
 	}
 }
@@ -160,16 +162,16 @@ func (f *forwarding) send(t *testing.T, ms ...message.Message) {
 // expectRejected sends m and requires a rejection with the given NotBefore.
 func (f *forwarding) expectRejected(t *testing.T, m message.Message, notBefore time.Time) {
 	t.Helper()
-	n, err := f.Send(t.Context(), f.batch(m))
-	if rejected, ok := errors.AsType[*upstream.RejectedError](err); n != 0 || !ok || !rejected.NotBefore.Equal(notBefore) {
+	n, err := forwardtest.Send(t.Context(), f, f.batch(m))
+	if rejected, ok := errors.AsType[*forward.RejectedError](err); n != 0 || !ok || !rejected.NotBefore.Equal(notBefore) {
 		t.Fatalf("accepted %d: %#v; want a rejection with NotBefore %s", n, err, notBefore)
 	}
 }
 
 func (f *forwarding) expectTransient(t *testing.T, ms []message.Message, cause string) {
 	t.Helper()
-	n, err := f.Send(t.Context(), f.batch(ms...))
-	if n != 0 || !errors.Is(err, upstream.ErrUnavailable) || !strings.Contains(err.Error(), cause) || f.Stats().Rejected != 0 {
+	n, err := forwardtest.Send(t.Context(), f, f.batch(ms...))
+	if n != 0 || !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), cause) || f.Stats().Rejected != 0 {
 		t.Fatalf("accepted %d: %v; want a transient error with %q", n, err, cause)
 	}
 }
@@ -314,7 +316,7 @@ func testNoReplica(t *testing.T, f *forwarding) {
 	if r := f.Start(t.Context(), f.batch(ms...)).Wait(); r.Accepted != 2 || r.Err != nil || !r.Unconfirmed {
 		t.Errorf("result %+v, want both accepted and unconfirmed", r)
 	}
-	if r := f.Stats().Ranges; len(r) != 1 || r[0].Cause != upstream.CauseNotDurable || r[0].From != 0 || r[0].To != 2 {
+	if r := f.Stats().Ranges; len(r) != 1 || r[0].Cause != forward.CauseNotDurable || r[0].From != 0 || r[0].To != 2 {
 		t.Errorf("ranges %+v", r)
 	}
 	f.expectStored(t, ms...)
@@ -350,12 +352,12 @@ func testLostTail(t *testing.T, f *forwarding) {
 	}
 	// Another edge writes first, so only the search by time shows that nothing is left.
 	other, refill := f.apache.sender(t, f.namesrv), []message.Message{ms[0], ms[1]}
-	if _, err := other.Send(ctx, f.batch(refill...)); err != nil {
+	if _, err := forwardtest.Send(ctx, other, f.batch(refill...)); err != nil {
 		t.Fatal(err)
 	}
 	f.expectStored(t, refill...)
 	f.send(t, f.message("f"))
-	if r := f.Stats().Ranges; len(r) != 1 || r[0].Cause != upstream.CauseUpstreamLost || r[0].From != 0 || r[0].To != 5 {
+	if r := f.Stats().Ranges; len(r) != 1 || r[0].Cause != forward.CauseUpstreamLost || r[0].From != 0 || r[0].To != 5 {
 		t.Errorf("ranges %+v, want a loss of [0, 5)", r)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/test/harness/kafka"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A kafkaEdge is a sidecar that forwards to Kafka, with the numbered messages that it has acknowledged.
@@ -205,7 +205,7 @@ func (e *kafkaEdge) checkAtLeastOnce(t *testing.T, c *kafka.Client) int {
 	ranges := e.drained(t).Upstreams[0].Sender.Ranges
 	duplicates := e.checkArrived(t, c.Read(t, e.topic))
 	for _, d := range duplicates {
-		covers := func(r upstream.Range) bool { return r.Source.Queue == d.Queue && r.From <= d.Offset && d.Offset < r.To }
+		covers := func(r forward.Range) bool { return r.Source.Queue == d.Queue && r.From <= d.Offset && d.Offset < r.To }
 		if !slices.ContainsFunc(ranges, covers) {
 			t.Fatalf("the duplicate at %+v is in none of %+v", d, ranges)
 		}

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // transactionSteps are the points at which a transaction is interrupted.
@@ -99,7 +99,7 @@ func (k *kafkaCluster) testKilledBroker(t *testing.T) {
 	k.Await(t, e.topic, len(e.places))
 	e.checkAtLeastOnce(t, k.Client) // the resend after a loss may start before the first lost message
 	ranges := e.drained(t).Upstreams[0].Sender.Ranges
-	if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r upstream.Range) bool { return r.Cause != upstream.CauseUpstreamLost || r.Unresolved }) {
+	if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r forward.Range) bool { return r.Cause != forward.CauseUpstreamLost || r.Unresolved }) {
 		t.Errorf("the ranges are %+v, want only repaired losses", ranges)
 	}
 }

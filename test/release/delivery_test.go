@@ -12,7 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool/positions"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // The messages of these tests, in their order.
@@ -40,8 +40,8 @@ func TestDeliveryContinues(t *testing.T) {
 				d.deliver(current, "upgraded")
 				d.expectAllOnce()
 				// After a crash, an edge cannot know that it has not sent its backlog.
-				d.expectNoAlarm(func(r upstream.Range) bool {
-					return !how.clean && !kind.hasCursor && r.Cause == upstream.CauseRestart && r.From >= int64(len(early))
+				d.expectNoAlarm(func(r forward.Range) bool {
+					return !how.clean && !kind.hasCursor && r.Cause == forward.CauseRestart && r.From >= int64(len(early))
 				})
 				if how.clean && released == newest {
 					d.Stop()
@@ -82,7 +82,7 @@ func TestReleasedPositionsRevealALoss(t *testing.T) {
 					}
 					return nil
 				})
-				d.expectNoAlarm(func(r upstream.Range) bool { return !r.Unresolved && r.From >= int64(len(early)) })
+				d.expectNoAlarm(func(r forward.Range) bool { return !r.Unresolved && r.From >= int64(len(early)) })
 			})
 		})
 	}
@@ -182,7 +182,7 @@ func (d *delivery) expectAllOnce() {
 }
 
 // expectNoAlarm checks that the edge is healthy, and reports no gap and only justified ranges.
-func (d *delivery) expectNoAlarm(justified func(upstream.Range) bool) {
+func (d *delivery) expectNoAlarm(justified func(forward.Range) bool) {
 	d.t.Helper()
 	d.awaitStatus("no backlog, gap or problem", func(s edgeStatus) bool {
 		return s.Backlog == 0 && s.Gaps.Records == 0 && !slices.ContainsFunc(s.Health, func(p problem) bool { return p.Code != d.kind.notice })

@@ -14,7 +14,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 type site struct {
 	t        *testing.T
 	wan      *endpoint
-	sender   *upstream.RocketMQ
+	sender   *rocketmq.Driver
 	local    *client.Client
 	producer *client.Producer
 
@@ -39,7 +39,7 @@ func (c *cluster) startSite(downlinks downlink.Settings) *site {
 	t, dir, listen := c.t, c.t.TempDir(), siteAt+":9700"
 	s := &site{t: t, wan: c.net.from(siteAt)}
 	var err error
-	s.sender, err = upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: c.names, Network: s.wan})
+	s.sender, err = rocketmq.New(rocketmq.Options{NameServers: c.names, Network: s.wan})
 	must(t, err)
 	onStore(t, dir, func(sp *spool.Spool) func(context.Context) error {
 		built, err := sidecar.New(sidecar.Options{

@@ -23,7 +23,8 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 const (
@@ -42,7 +43,7 @@ type simulatedEdge struct {
 	number  int
 	token   *enroll.Token
 	member  *enroll.Member
-	sender  *upstream.RocketMQ
+	sender  *rocketmq.Driver
 	agent   simulatedAgent
 	drained int // messages of each queue
 	result  edgeResult
@@ -68,12 +69,12 @@ func newSimulatedEdge(number int, token *enroll.Token) (*simulatedEdge, error) {
 	}
 	e := &simulatedEdge{number: number, token: token, member: member, figures: fleet.Figures{Version: "1.0.0", Forwarding: "online"}}
 	network := link.New(link.Options{Network: e.site(), Tunnel: func(below sockets.Network) sockets.Network { return e.tunnels(below) }})
-	e.sender, err = upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: token.Addresses, Network: network, Timeout: edgeTimeout})
+	e.sender, err = rocketmq.New(rocketmq.Options{NameServers: token.Addresses, Network: network, Timeout: edgeTimeout})
 	if err != nil {
 		return nil, err
 	}
-	e.sender.UseLedger(upstream.NewLedger(upstream.LedgerOptions{Edge: edgeID(number), Epoch: upstream.NewEpoch(), Upstream: "core", Keeper: e}))
-	upstream.Adapt(e.sender).Features().UseAgent(&e.agent)
+	e.sender.UseLedger(forward.NewLedger(forward.LedgerOptions{Edge: edgeID(number), Epoch: forward.NewEpoch(), Upstream: "core", Keeper: e}))
+	e.sender.Features().UseAgent(&e.agent)
 	return e, nil
 }
 
@@ -116,12 +117,12 @@ func sourceOf(body []byte) (source, offset int) {
 	return int(binary.BigEndian.Uint32(body)), int(binary.BigEndian.Uint32(body[4:]))
 }
 
-// Fingerprint, KeepNote and KeepRanges implement upstream.Keeper.
-func (e *simulatedEdge) Fingerprint(s upstream.Source, offset int64) (int64, error) {
+// Fingerprint, KeepNotes and KeepRanges implement forward.Keeper.
+func (e *simulatedEdge) Fingerprint(s forward.Source, offset int64) (int64, error) {
 	return cargo.Fingerprint(new(e.message(s.Queue, int(offset)))), nil
 }
-func (*simulatedEdge) KeepNote(upstream.Note)      {}
-func (*simulatedEdge) KeepRanges([]upstream.Range) {}
+func (*simulatedEdge) KeepNotes([]forward.Note)   {}
+func (*simulatedEdge) KeepRanges([]forward.Range) {}
 
 // report sends a report unless the core has a current one, and returns whether it has sent one.
 func (e *simulatedEdge) report(ctx context.Context) bool {
@@ -134,7 +135,7 @@ func (e *simulatedEdge) report(ctx context.Context) bool {
 func (e *simulatedEdge) drain(ctx context.Context, end int, began time.Time) {
 	failures := 0
 	backOff := func() {
-		time.Sleep(upstream.Backoff{Min: time.Second, Max: 15 * time.Second}.Delay(failures))
+		time.Sleep(forward.Backoff{Min: time.Second, Max: 15 * time.Second}.Delay(failures))
 		failures++
 	}
 	for queue := range edgeQueues {
@@ -143,7 +144,7 @@ func (e *simulatedEdge) drain(ctx context.Context, end int, began time.Time) {
 			if next += accepted; accepted > 0 {
 				failures = 0
 			}
-			if err != nil && !errors.Is(err, upstream.ErrRestart) {
+			if err != nil && !errors.Is(err, forward.ErrRestart) {
 				e.result.Failures, e.result.LastFailure = e.result.Failures+1, err.Error()
 				backOff()
 			}
@@ -160,10 +161,10 @@ func (e *simulatedEdge) drain(ctx context.Context, end int, began time.Time) {
 
 // forward pipelines the batches of a queue from an offset, up to the first failure.
 func (e *simulatedEdge) forward(ctx context.Context, queue, from, end int, began time.Time) (accepted int, err error) {
-	var inFlight []upstream.Pending
+	var inFlight []forward.Pending
 	for len(inFlight) > 0 || err == nil && from < end {
 		for ; err == nil && from < end && len(inFlight) < edgeBatches; from += edgeBatchMessages {
-			b := upstream.Batch{Source: upstream.Source{Topic: fleetTopic, Queue: queue}, Compression: upstream.Auto, Continues: len(inFlight) > 0}
+			b := forward.Batch{Source: forward.Source{Topic: fleetTopic, Queue: queue}, Compression: forward.Auto, Continues: len(inFlight) > 0}
 			for offset := from; offset < min(from+edgeBatchMessages, end); offset++ {
 				b.Messages = append(b.Messages, e.message(queue, offset))
 			}

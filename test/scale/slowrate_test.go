@@ -20,7 +20,8 @@ import (
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -139,7 +140,7 @@ func startSidecar(t *testing.T, network *memnet.Network, nameServer string, r sl
 	store, writes := startSpool(t, spool.Options{
 		Dir: dir, KeepUnread: true, PackQueues: true, FlushWindow: r.flushWindow, Index: index.Geometry{Slots: 1 << 16, Entries: 1 << 18},
 	})
-	sender, err := upstream.NewRocketMQ(upstream.RocketMQOptions{NameServers: []string{nameServer}, Network: network})
+	sender, err := rocketmq.New(rocketmq.Options{NameServers: []string{nameServer}, Network: network})
 	must(t, err)
 	s, err := sidecar.New(sidecar.Options{
 		Dir: dir, EdgeID: "edge", Sockets: sockets.SetOn(network), RocketMQ: sidecar.RocketMQDoor{Listen: "127.0.0.1:0"},
@@ -147,7 +148,7 @@ func startSidecar(t *testing.T, network *memnet.Network, nameServer string, r sl
 		Lanes:   []sidecar.LaneRule{{Topics: []string{"*"}, Upstream: "up"}},
 		Upstreams: map[string]sidecar.Upstream{"up": {
 			Name: "up", Sender: sender, Limit: spool.Limit{Messages: 100, Bytes: 1 << 20},
-			Backoff: upstream.Backoff{Min: dripPace, Max: time.Second},
+			Backoff: forward.Backoff{Min: dripPace, Max: time.Second},
 		}},
 	}, store)
 	must(t, err)

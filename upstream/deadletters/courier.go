@@ -11,7 +11,6 @@ import (
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
@@ -41,7 +40,7 @@ func (s *Store) deliver(ctx context.Context, name string) {
 		if failed == nil {
 			failures = 0
 		} else {
-			again, why = time.After(upstream.Backoff{}.Delay(failures)), failed.Error()
+			again, why = time.After(forward.Backoff{}.Delay(failures)), failed.Error()
 			failures++
 		}
 		s.tally(name, func(u *UpstreamStatus) { u.LastError = why })
@@ -97,13 +96,13 @@ func (s *Store) fly(ctx context.Context, front entry) error {
 		delete(s.ledger.Flights, front.source())
 		return nil
 	}
-	if rejected, ok := errors.AsType[*upstream.RejectedError](sendErr); ok && !gone(letters[accepted]) {
+	if rejected := forward.Rejection(sendErr); rejected != nil && !gone(letters[accepted]) {
 		if !rejected.NotBefore.IsZero() {
 			return s.deferAgainLocked(letters[accepted], rejected.NotBefore)
 		}
-		return s.refuseAgainLocked(ctx, letters[accepted], cmp.Or(forward.Rejection(sendErr), &forward.RejectedError{Reason: rejected.Reason}))
+		return s.refuseAgainLocked(ctx, letters[accepted], rejected)
 	}
-	return cmp.Or(sendErr, upstream.ErrUnavailable)
+	return cmp.Or(sendErr, forward.ErrUnavailable)
 }
 
 // senderOf returns the function that sends a flight.

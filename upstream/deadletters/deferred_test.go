@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func (r *rig) deferUntil(name string, until time.Time) {
@@ -84,7 +84,7 @@ func TestReplayBeforeTheDueTimeIsDeferredAndFreesTheKey(t *testing.T) {
 		due := time.Now().Add(90 * time.Second)
 		r.o.Send = func(ctx context.Context, name string, batch []message.Message) (int, error) {
 			if string(batch[0].Body) == "a0" && time.Now().Before(due) {
-				return 0, &upstream.RejectedError{Reason: "not due", NotBefore: due}
+				return 0, &forward.RejectedError{Reason: "not due", NotBefore: due}
 			}
 			return r.send(ctx, name, batch)
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
@@ -42,7 +41,7 @@ func (r *rig) allowRetries(letter forward.Letter) *[]Loss {
 	o.Late = func(l Loss) { *late = append(*late, l) }
 	o.Send = func(ctx context.Context, name string, batch []message.Message) (int, error) {
 		n, err := r.send(ctx, name, batch)
-		if errors.As(err, new(*upstream.RejectedError)) {
+		if errors.As(err, new(*forward.RejectedError)) {
 			err = errors.Join(err, &forward.RejectedError{Reason: "still no", Letter: letter})
 		}
 		return n, err

@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A world is what surrounds a store and outlives its crashes. Its upstreams know
@@ -92,16 +92,16 @@ func (r *rig) send(_ context.Context, name string, batch []message.Message) (int
 	for i, m := range batch {
 		switch {
 		case r.offline:
-			return 0, upstream.ErrUnavailable
+			return 0, forward.ErrUnavailable
 		case m.QueueOffset < r.next:
 		case slices.Contains(r.refused, string(m.Body)):
-			return i, &upstream.RejectedError{Reason: "still no"}
+			return i, &forward.RejectedError{Reason: "still no"}
 		default:
 			r.landed, r.next = append(r.landed, name+":"+string(m.Body)), m.QueueOffset+1
 		}
 	}
 	if r.mute {
-		return 0, upstream.ErrUnanswered
+		return 0, forward.ErrUnanswered
 	}
 	return len(batch), nil
 }

@@ -42,7 +42,7 @@ type Options struct {
 	FS     segment.FS // nil: the operating system's
 	Logger *slog.Logger
 
-	// Send makes one attempt with messages of one queue, as upstream.Sender.Send does.
+	// Send makes one attempt with messages of one queue, and returns the fields of a forward.Result.
 	// Their QueueOffset is a sequence of the store's own.
 	Send func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
 	// SendHeld, if not nil, replaces Send for messages that have only waited: behind a blocked key, or for their due time.

@@ -19,7 +19,6 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
@@ -160,10 +159,9 @@ func (e *Edge) CopyAt(logOffset int64) uint64 {
 
 // Attach gives a sender the ledger of its upstream, before it is used. For the sender that is
 // attached under that name it does nothing.
-func (e *Edge) Attach(name string, given upstream.Sender) {
+func (e *Edge) Attach(name string, sender forward.Sender) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	sender := upstream.Adapt(given)
 	useLedger := sender.Features().UseLedger
 	if useLedger == nil || e.senders[name] == sender {
 		return
@@ -173,10 +171,10 @@ func (e *Edge) Attach(name string, given upstream.Sender) {
 }
 
 // Ledger returns the delivery state of an upstream, which need not be configured.
-func (e *Edge) Ledger(name string) *upstream.Ledger {
+func (e *Edge) Ledger(name string) *forward.Ledger {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return (*upstream.Ledger)(e.ledgerLocked(name))
+	return e.ledgerLocked(name)
 }
 
 func (e *Edge) ledgerLocked(name string) *forward.Ledger {

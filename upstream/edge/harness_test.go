@@ -22,7 +22,9 @@ import (
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 func TestMain(m *testing.M) {
@@ -31,7 +33,7 @@ func TestMain(m *testing.M) {
 
 const patience = time.Minute
 
-var orders = upstream.Source{Topic: "orders"}
+var orders = forward.Source{Topic: "orders"}
 
 func must(t testing.TB, err error) {
 	t.Helper()
@@ -155,7 +157,7 @@ func (c *core) has(want string) {
 type site struct {
 	t       testing.TB
 	dir     string
-	options upstream.RocketMQOptions
+	options rocketmq.Options
 	route   atomic.Pointer[core]
 	barrier func() error // nil: not replicated
 	id      string       // of the edge; empty: site-7
@@ -163,7 +165,7 @@ type site struct {
 	disk   *faultfs.FS
 	spool  *spool.Spool
 	edge   *Edge
-	sender *upstream.RocketMQ
+	sender *rocketmq.Driver
 	crash  func() // stops without a word in the ledger
 }
 
@@ -177,7 +179,7 @@ func newSite(t testing.TB, to *core, dir string) *site {
 			QueueDatas:  []protocol.QueueData{{BrokerName: c.name, ReadQueueNums: 4, WriteQueueNums: 4, Perm: protocol.PermRead | protocol.PermWrite}},
 		})
 	}, protocol.GetRouteInfoByTopic)
-	s.options = upstream.RocketMQOptions{NameServers: []string{names}, Network: to.network, Timeout: patience, RerouteAfter: time.Hour}
+	s.options = rocketmq.Options{NameServers: []string{names}, Network: to.network, Timeout: patience, RerouteAfter: time.Hour}
 	s.start()
 	return s
 }
@@ -198,7 +200,7 @@ func (s *site) start() {
 	if s.barrier != nil {
 		s.edge.Replicate(s.barrier)
 	}
-	s.sender, err = upstream.NewRocketMQ(s.options)
+	s.sender, err = rocketmq.New(s.options)
 	must(s.t, err)
 	s.edge.Attach("core", s.sender)
 	s.crash = running(s.t, s.spool.Run, s.sender.Run)
@@ -214,15 +216,15 @@ func (s *site) put(words string) {
 	var b spool.Batch
 	for word := range strings.FieldsSeq(words) {
 		m := message.Message{Body: []byte(word), BornTimestamp: time.Now().UnixMilli()}
-		m.SetProperty(message.PropertyUniqueKey, upstream.NewEpoch())
+		m.SetProperty(message.PropertyUniqueKey, forward.NewEpoch())
 		_, err := b.Add(s.spool.Queue(orders.Topic, 0), &m)
 		must(s.t, err)
 	}
 	must(s.t, s.spool.Append(&b))
 }
 
-func (s *site) batch(from, to int) upstream.Batch {
-	return upstream.Batch{Source: orders, Messages: readAll(s.t, s.spool, int64(from))[:to-from]}
+func (s *site) batch(from, to int) forward.Batch {
+	return forward.Batch{Source: orders, Messages: readAll(s.t, s.spool, int64(from))[:to-from]}
 }
 
 func (s *site) send(from, to int) {
@@ -230,9 +232,9 @@ func (s *site) send(from, to int) {
 	s.sendBatch(s.batch(from, to))
 }
 
-func (s *site) sendBatch(b upstream.Batch) {
+func (s *site) sendBatch(b forward.Batch) {
 	s.t.Helper()
-	if n, err := s.sender.Send(s.t.Context(), b); n != len(b.Messages) || err != nil {
+	if n, err := forwardtest.Send(s.t.Context(), s.sender, b); n != len(b.Messages) || err != nil {
 		s.t.Fatalf("accepted %d of %d: %v", n, len(b.Messages), err)
 	}
 }
@@ -240,8 +242,8 @@ func (s *site) sendBatch(b upstream.Batch) {
 // fail is send where nothing is accepted, for now.
 func (s *site) fail(from, to int) error {
 	s.t.Helper()
-	n, err := s.sender.Send(s.t.Context(), s.batch(from, to))
-	if n != 0 || !errors.Is(err, upstream.ErrUnavailable) {
+	n, err := forwardtest.Send(s.t.Context(), s.sender, s.batch(from, to))
+	if n != 0 || !errors.Is(err, forward.ErrUnavailable) {
 		s.t.Fatalf("accepted %d: %v", n, err)
 	}
 	return err

@@ -16,7 +16,8 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 func TestLostAnswersAndCrashesMakeNoDoubles(t *testing.T) {
@@ -99,8 +100,8 @@ func testPipelinedRequestsDoNotLandBehindOneThatFailed(t *testing.T) {
 		}
 		return c.pass(req)
 	})
-	if n, err := s.sender.Send(t.Context(), s.batch(0, 4)); n != 1 || upstream.RetryAfter(err) != 7*time.Second {
-		t.Fatalf("accepted %d, hint %v: %v", n, upstream.RetryAfter(err), err)
+	if n, err := forwardtest.Send(t.Context(), s.sender, s.batch(0, 4)); n != 1 || forward.RetryAfter(err) != 7*time.Second {
+		t.Fatalf("accepted %d, hint %v: %v", n, forward.RetryAfter(err), err)
 	}
 	c.has("a")
 	s.send(1, 4)
@@ -114,8 +115,8 @@ func TestPoisonIsNamedAndTheRestGoesOn(t *testing.T) {
 func testPoisonIsNamedAndTheRestGoesOn(t *testing.T) {
 	s, c := pair(t)
 	s.put("a b " + strings.Repeat("x", 101<<10) + " c")
-	n, err := s.sender.Send(t.Context(), s.batch(0, 4))
-	if _, rejected := errors.AsType[*upstream.RejectedError](err); n != 2 || !rejected {
+	n, err := forwardtest.Send(t.Context(), s.sender, s.batch(0, 4))
+	if _, rejected := errors.AsType[*forward.RejectedError](err); n != 2 || !rejected {
 		t.Fatalf("accepted %d: %v", n, err)
 	}
 	s.send(3, 4)
@@ -130,7 +131,7 @@ func TestCompressedRequestsLandPlain(t *testing.T) {
 func testCompressedRequestsLandPlain(t *testing.T) {
 	s, c := pair(t)
 	s.put(padded("a b"))
-	for i, kind := range []upstream.Compression{upstream.LZ4, upstream.Zstd} {
+	for i, kind := range []forward.Compression{forward.LZ4, forward.Zstd} {
 		b := s.batch(i, i+1)
 		b.Compression = kind
 		s.sendBatch(b)
@@ -225,7 +226,7 @@ func testAPassingReadErrorIsNoReasonForANewEpoch(t *testing.T) {
 		}
 		return nil
 	})
-	if n, err := s.sender.Send(t.Context(), b); n != 0 || !errors.Is(err, syscall.ENOMEM) {
+	if n, err := forwardtest.Send(t.Context(), s.sender, b); n != 0 || !errors.Is(err, syscall.ENOMEM) {
 		t.Errorf("accepted %d: %v", n, err)
 	}
 	s.disk.SetHook(nil)
@@ -324,8 +325,8 @@ func testOnlyNotSupportedLeadsToPlainSends(t *testing.T) {
 	s.put("a")
 	for _, code := range []protocol.ResponseCode{protocol.SystemError, protocol.SystemBusy, protocol.NoPermission, protocol.GoAway} {
 		c.refuse(protocol.OpenLanding, code)
-		if err := s.fail(0, 1); upstream.RetryAfter(err) > 0 != (code == protocol.SystemBusy) {
-			t.Errorf("hint %v with %v", upstream.RetryAfter(err), err)
+		if err := s.fail(0, 1); forward.RetryAfter(err) > 0 != (code == protocol.SystemBusy) {
+			t.Errorf("hint %v with %v", forward.RetryAfter(err), err)
 		}
 	}
 	c.has("")
@@ -369,7 +370,7 @@ func testASilentConnectionIsDropped(t *testing.T) {
 	})
 	for range 2 {
 		began := time.Now()
-		if err := s.fail(0, 1); !errors.Is(err, upstream.ErrUnanswered) || time.Since(began) != s.options.Timeout {
+		if err := s.fail(0, 1); !errors.Is(err, forward.ErrUnanswered) || time.Since(began) != s.options.Timeout {
 			t.Fatalf("after %s: %v; want a timeout after %s", time.Since(began), err, s.options.Timeout)
 		}
 	}
@@ -420,7 +421,7 @@ func testResolveForgetsTheRoute(t *testing.T) {
 	s.put("a b")
 	s.send(0, 1)
 	s.route.Store(b)
-	s.sender.Reset(upstream.Resolve)
+	s.sender.Reset(forward.Resolve)
 	s.send(1, 2)
 	b.has("b")
 }

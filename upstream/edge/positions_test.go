@@ -13,7 +13,9 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
+	"github.com/sluicemq/sluice/upstream/jetstream"
 )
 
 func TestCrashDoesNotHideTheLossOfMessagesBeforeTheCursor(t *testing.T) {
@@ -23,22 +25,22 @@ func TestCrashDoesNotHideTheLossOfMessagesBeforeTheCursor(t *testing.T) {
 			natstest.Bubble(t, func(t *testing.T) {
 				hub := natstest.Start(t, memnet.New(), &server.Options{JetStream: true})
 				s, backup := &site{t: t, dir: t.TempDir()}, t.TempDir()
-				var sender *upstream.NATS
+				var sender *jetstream.Driver
 				start := func() {
 					var err error
 					s.spool, err = spool.Open(spool.Options{Dir: s.dir, SegmentBytes: 256 << 10, QueueFileEntries: 100, CursorInterval: time.Millisecond})
 					must(t, err)
 					s.edge, err = Open(Options{Dir: s.dir, Spool: s.spool, ID: "site-7"})
 					must(t, err)
-					sender, err = upstream.NewNATS(upstream.NATSOptions{URL: hub.URL(), Network: hub.Network(), Stream: "EDGE", Create: &upstream.StreamOptions{}})
+					sender, err = jetstream.New(jetstream.Options{URL: hub.URL(), Network: hub.Network(), Stream: "EDGE", Create: &jetstream.StreamOptions{}})
 					must(t, err)
 					s.edge.Attach("hub", sender)
-					s.edge.Ledger("hub").OnLoss(func(upstream.Source) {})
+					s.edge.Ledger("hub").OnLoss(func(forward.Source) {})
 					s.crash = running(t, s.spool.Run, sender.Run)
 					time.Sleep(time.Second)
 				}
 				forward := func(from, to int) {
-					_, err := sender.Send(t.Context(), s.batch(from, to))
+					_, err := forwardtest.Send(t.Context(), sender, s.batch(from, to))
 					must(t, err)
 					cursor, err := s.spool.Cursor("hub", s.spool.Queue(orders.Topic, 0), 0)
 					must(t, err)

@@ -10,7 +10,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 // reopen starts a stopped broker on a copy of a store, and returns the directory of the copy.
@@ -59,13 +60,13 @@ func TestALossAtABrokerThatLeftTheRouteIsRepaired(t *testing.T) {
 				s.edge.Close()
 				s.restart()
 				ledger := s.edge.Ledger("core")
-				ledger.OnLoss(func(upstream.Source) {})
+				ledger.OnLoss(func(forward.Source) {})
 				time.Sleep(time.Minute)
 				if n, _ := ledger.Note(orders); n.LostFrom != tc.wantFrom || n.LostTo != tc.wantTo {
 					t.Fatalf("lost [%d, %d)", n.LostFrom, n.LostTo)
 				}
 				if tc.restored {
-					if _, err := s.sender.Send(t.Context(), s.batch(3, 4)); !errors.Is(err, upstream.ErrRestart) {
+					if _, err := forwardtest.Send(t.Context(), s.sender, s.batch(3, 4)); !errors.Is(err, forward.ErrRestart) {
 						t.Errorf("a send before the repair: %v", err)
 					}
 					ledger.Resend(orders, 1)
@@ -92,12 +93,12 @@ func TestALossUnderAFormerEdgeIDIsRepaired(t *testing.T) {
 			current := c.reopen(backup)
 			s.restart()
 			s.send(1, 3)
-			restart := func(store string) (lost upstream.Note) {
+			restart := func(store string) (lost forward.Note) {
 				c.stop()
 				c.reopen(store)
 				s.edge.Close()
 				s.restart()
-				s.edge.Ledger("core").OnLoss(func(upstream.Source) {})
+				s.edge.Ledger("core").OnLoss(func(forward.Source) {})
 				time.Sleep(time.Minute)
 				lost, _ = s.edge.Ledger("core").Note(orders)
 				return lost
@@ -154,7 +155,7 @@ func TestAWipedBrokerOffTheRouteIsALossButAnotherOneAtItsAddressIsNot(t *testing
 				s.edge.Close()
 				s.restart() // a core's proxy keeps its connections
 				ledger := s.edge.Ledger("core")
-				ledger.OnLoss(func(upstream.Source) {})
+				ledger.OnLoss(func(forward.Source) {})
 				time.Sleep(time.Minute)
 				if n, _ := ledger.Note(orders); n.LostFrom != 0 || n.LostTo != lostTo {
 					t.Errorf("broker %s, moved %t: lost [%d, %d)", name, moved, n.LostFrom, n.LostTo)

@@ -3,7 +3,6 @@ package forward
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -90,25 +89,4 @@ func (c *Core) Stats() Stats {
 		Stored: c.stored.Load(), Resent: c.resent.Load(), Duplicates: c.duplicates.Load(),
 		Rejected: c.rejected.Load(), WireBytes: c.wire.Load(),
 	})
-}
-
-// Send delivers a batch while no other of its source is in flight. It returns the fields of a Result, and
-// starts again by itself after ErrRestart.
-func (c *Core) Send(ctx context.Context, b Batch) (accepted int, err error) {
-	const maxRestarts = 3 // without progress
-	b.Continues = false
-	for restarts := 0; len(b.Messages) > 0; restarts++ {
-		r := c.Start(ctx, b).Wait()
-		accepted, b.Messages = accepted+r.Accepted, b.Messages[r.Accepted:]
-		if r.Accepted > 0 || errors.Is(r.Err, ErrNextTrial) {
-			restarts = 0
-		}
-		if !errors.Is(r.Err, ErrRestart) {
-			return accepted, r.Err
-		}
-		if restarts == maxRestarts {
-			return accepted, errors.Join(ErrUnavailable, r.Err)
-		}
-	}
-	return accepted, nil
 }

@@ -10,7 +10,7 @@ import (
 // A Note is the durable delivery state of one source at one upstream. Positions are queue offsets.
 //
 // A new field is saved without further code. If it differs between most sources, name it in packed.go to save memory.
-// Its zero value must be safe: an older release drops the field, and so does the frozen upstream.Note.
+// Its zero value must be safe: an older release drops the field.
 type Note struct {
 	Source  Source `json:"source"`
 	Epoch   string `json:"epoch"`

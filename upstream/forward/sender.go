@@ -21,7 +21,7 @@ type Sender interface {
 	// Run keeps the connections until ctx ends.
 	Run(ctx context.Context) error
 	// Start sends a batch and keeps no reference to its messages. It may block: to connect, for back-pressure,
-	// or until the result is known. ctx also bounds Wait.
+	// or until the result is known. ctx also bounds Wait. The Sender applies its own timeouts.
 	Start(ctx context.Context, b Batch) Pending
 	// Reset applies a remedy and does not wait. Batches in flight may fail.
 	Reset(Remedy)
@@ -35,8 +35,6 @@ type Features struct {
 	Destination string
 	// Sharing is nil unless upstreams of the kind can share their cursors.
 	Sharing *Sharing
-	// Pipelined means that a source may have several batches in flight, and that the Sender applies its own timeouts.
-	Pipelined bool
 	// BatchLimit returns how many messages of a source one round trip carries, or 0 for any number. A larger batch
 	// takes several, which a Window would mistake for a full link.
 	BatchLimit func() int
@@ -134,11 +132,11 @@ const (
 
 // Stats counts the messages of a Sender since it was made.
 type Stats struct {
-	Stored     uint64  // acknowledged, duplicates included
-	Resent     uint64  // sent again after an unknown outcome
-	Duplicates uint64  // that the upstream already had
-	Rejected   uint64  // permanently
-	WireBytes  uint64  // of requests, after compression, without TCP and TLS
-	Uncertain  uint64  // that the upstream may hold twice, at most; since the process started
-	Ranges     []Range // the newest ones, oldest first
+	Stored     uint64  `json:"stored"`           // acknowledged, duplicates included
+	Resent     uint64  `json:"resent"`           // sent again after an unknown outcome
+	Duplicates uint64  `json:"duplicates"`       // that the upstream already had
+	Rejected   uint64  `json:"rejected"`         // permanently
+	WireBytes  uint64  `json:"wire_bytes"`       // of requests, after compression, without TCP and TLS
+	Uncertain  uint64  `json:"uncertain"`        // that the upstream may hold twice, at most; since the process started
+	Ranges     []Range `json:"ranges,omitempty"` // the newest ones, oldest first
 }

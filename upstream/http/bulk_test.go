@@ -135,7 +135,7 @@ func TestFailureAtTheEndOfALongResponseIsFound(t *testing.T) {
 		x := &index{copies: map[string]int{}, statusOf: func(document string) int { return map[string]int{"d": 201, "bad": 400}[document] }}
 		s := newServer(t, x.respond)
 		ms := withBodies(append(slices.Repeat([]string{indexing("d")}, 3000), indexing("bad"))...)
-		n, err := s.driver(Options{Raw: true}).Send(t.Context(), forwardtest.Orders(0, ms))
+		n, err := forwardtest.Send(t.Context(), s.driver(Options{Raw: true}), forwardtest.Orders(0, ms))
 		if n != 3000 || !strings.Contains(fmt.Sprint(err), "an_exception") || len(s.received()) != 1 {
 			t.Errorf("%d accepted after %d requests: %v", n, len(s.received()), err)
 		}

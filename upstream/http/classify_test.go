@@ -20,7 +20,7 @@ import (
 // drain sends ms as a forwarder does, until the first transient error.
 func drain(t *testing.T, d *Driver, ms []message.Message) (rejected []int64, rest []message.Message, err error) {
 	for len(ms) > 0 {
-		n, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+		n, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms))
 		if ms = ms[n:]; forward.Rejection(err) == nil {
 			return rejected, ms, err
 		}
@@ -148,7 +148,7 @@ func TestForbiddenURLIsADeadLetterOnlyWhileTheCredentialsWork(t *testing.T) {
 			time.Sleep(time.Hour)
 		}
 		validKey.Store(true)
-		if _, err := d.Send(t.Context(), forwardtest.Orders(1, ms[1:2])); err != nil {
+		if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(1, ms[1:2])); err != nil {
 			t.Fatal(err)
 		}
 		if rejected, waiting := deliver(t, d, ms); waiting > 0 || !slices.Equal(rejected, []int64{0}) {
@@ -166,11 +166,11 @@ func TestURLThatComesAndGoesMakesNoDeadLetters(t *testing.T) {
 			}
 		}).driver(Options{}), forwardtest.Spooled(0, 3)
 		for i := range ms {
-			if _, err := d.Send(t.Context(), forwardtest.Orders(0, ms[:1])); !errors.Is(err, forward.ErrUnavailable) {
+			if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms[:1])); !errors.Is(err, forward.ErrUnavailable) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
-			_, err := d.Send(t.Context(), forwardtest.Orders(1, ms[i:i+1]))
+			_, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(1, ms[i:i+1]))
 			must(t, err)
 		}
 	})
@@ -237,7 +237,7 @@ func TestRetryAfter(t *testing.T) {
 	} {
 		fixture.Bubble(t, func(t *testing.T) {
 			d := newServer(t, respondWith(c.status, "Retry-After", c.value, "Date", c.date)).driver(Options{})
-			if _, err := d.Send(t.Context(), forwardtest.Orders(0, described())); forward.RetryAfter(err) != c.want || !errors.Is(err, forward.ErrUnavailable) {
+			if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, described())); forward.RetryAfter(err) != c.want || !errors.Is(err, forward.ErrUnavailable) {
 				t.Errorf("%+v: a pause of %s after %v", c, forward.RetryAfter(err), err)
 			}
 		})
@@ -249,7 +249,7 @@ func TestOnlyAWorkingServerEndsTheUseOfCursors(t *testing.T) {
 		fixture.Bubble(t, func(t *testing.T) {
 			s := newServer(t, respondWith(status, "Content-Type", "text/html"))
 			d := s.driver(Options{URL: inputPath})
-			_, err := d.Send(t.Context(), forwardtest.Orders(0, described()))
+			_, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, described()))
 			if !errors.Is(err, forward.ErrUnavailable) || len(s.received()) != 1 || d.verify(t.Context(), "") == nil {
 				t.Errorf("%d: %v after %d requests", status, err, len(s.received()))
 			}
@@ -264,7 +264,7 @@ func TestSuccessWithATicketCountsOnlyFromTheInput(t *testing.T) {
 				respondWith(http.StatusNoContent, "Sluice-Input", "1", "Sluice-Cursor", "s c 1 0 0 1")(w, r)
 			}
 		}).driver(Options{URL: inputPath})
-		if n, err := d.Send(t.Context(), forwardtest.Orders(0, described())); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
+		if n, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, described())); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
 			t.Errorf("%d accepted: %v", n, err)
 		}
 	})

@@ -23,7 +23,7 @@ import (
 func sendOne(t *testing.T, d *Driver, offset, size int) error {
 	ms := forwardtest.Spooled(offset, offset+1)
 	ms[0].Body = bytes.Repeat([]byte("x"), size)
-	_, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+	_, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms))
 	return err
 }
 

@@ -16,7 +16,7 @@ func TestDateOfAResponseJudgesTheClockUnlessItIsCached(t *testing.T) {
 			date := time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)
 			d, c := newServer(t, respondWith(http.StatusNoContent, "Date", date, "Age", age)).driver(Options{}), clock.New(clock.Options{})
 			defer d.Features().Link.ShareTime(c, "upstream db")()
-			_, err := d.Send(t.Context(), forwardtest.Orders(0, forwardtest.Spooled(0, 1)))
+			_, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, forwardtest.Spooled(0, 1)))
 			if got := c.Fault().Ahead.Round(time.Minute); err != nil || got != want {
 				t.Errorf("with the age %q: got %v, %v", age, got, err)
 			}

@@ -106,7 +106,7 @@ func (d *Driver) Reset(forward.Remedy) { d.client.pool.disconnect() }
 // Features implements forward.Sender.
 func (d *Driver) Features() forward.Features {
 	features := forward.Features{
-		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.client.pool.link,
+		Destination: d.destination, UseLedger: d.UseLedger, Link: d.client.pool.link,
 		Probe: d.probe, Verify: d.verify, Replays: !d.url.Input,
 		VerifyOnlyConnects: !d.mayKeepCursors() && d.client.pool.tls == nil,
 		CursorSuffices:     func() bool { return !d.mayKeepCursors() },

@@ -55,7 +55,7 @@ func TestRequestsAreJoinedOnlyWhereThatHelps(t *testing.T) {
 		fixture.Bubble(t, func(t *testing.T) {
 			s, b := newServer(t, c.respond), forwardtest.Orders(0, relayedWith(10, "t v=1 %d\n", "/write?db=a"))
 			b.Backlog, b.KeepKeyOrder = c.backlog, c.blockKey
-			_, err := s.driver(Options{MaxBatchBytes: c.maxBytes}).Send(t.Context(), b)
+			_, err := forwardtest.Send(t.Context(), s.driver(Options{MaxBatchBytes: c.maxBytes}), b)
 			must(t, err)
 			var lines []string
 			for _, r := range s.received() {
@@ -194,7 +194,7 @@ func TestRequestWaitsForAllThatItCouldOverwrite(t *testing.T) {
 		b.Backlog = true
 		began, rounds := time.Now(), map[string]time.Duration{}
 		d := newServer(t, slowly(func(_ http.ResponseWriter, r received) { rounds[r.body] = time.Since(began) / slowResponse })).driver(Options{})
-		_, err := d.Send(t.Context(), b)
+		_, err := forwardtest.Send(t.Context(), d, b)
 		must(t, err)
 		if !maps.Equal(rounds, map[string]time.Duration{"t v=0 0\nt v=2 0\n": 1, "u v=1 0\nu v=3 0\n": 1, "u v=4 0\n": 2}) {
 			t.Errorf("the rounds are %v", rounds)

@@ -41,7 +41,7 @@ func TestServerGetsTimeForThePlainSize(t *testing.T) {
 		ms := forwardtest.Spooled(0, 1)
 		ms[0].Body = httpapi.Encode("gzip", make([]byte, 5<<20))
 		ms[0].Properties = message.AppendProperty(ms[0].Properties, httpprops.ContentEncoding, "gzip")
-		_, err := s.driver(Options{URL: "/hook"}).Send(t.Context(), forwardtest.Orders(1, ms))
+		_, err := forwardtest.Send(t.Context(), s.driver(Options{URL: "/hook"}), forwardtest.Orders(1, ms))
 		fixture.Must(t, err)
 	})
 }

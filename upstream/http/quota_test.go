@@ -18,7 +18,7 @@ func TestAQuotaLeavesNoMessageInDoubt(t *testing.T) {
 				w.WriteHeader(status)
 			}).driver(Options{})
 			for range 2 {
-				_, err := d.Send(t.Context(), forwardtest.Orders(0, described()))
+				_, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, described()))
 				if ranges := d.Stats().Ranges; forward.RetryAfter(err) != 2*time.Second || len(ranges) > 0 {
 					t.Errorf("%d: got %v and the ranges %v", status, err, ranges)
 				}

@@ -43,7 +43,7 @@ func TestProofOutlastsARestartWithTheSameSettings(t *testing.T) {
 				saved[0].Proven = 0
 				notes.KeepNotes(saved)
 			}
-			_, err := start(c.after).Send(t.Context(), forwardtest.Orders(c.queue, asRemoteWrite(forwardtest.Spooled(1, 2))))
+			_, err := forwardtest.Send(t.Context(), start(c.after), forwardtest.Orders(c.queue, asRemoteWrite(forwardtest.Spooled(1, 2))))
 			if (forward.Rejection(err) != nil) != c.proven {
 				t.Errorf("%s: got %v", name, err)
 			}

@@ -23,7 +23,7 @@ func TestSlowServerGetsOnlyItsFirstRequestAgain(t *testing.T) {
 				d := s.driver(Options{URL: "/_bulk"})
 				dead, waiting := deliver(t, d, forwardtest.Spooled(0, 5))
 				time.Sleep(time.Hour)
-				_, err := d.Send(t.Context(), forwardtest.Orders(1, forwardtest.Spooled(0, 1)))
+				_, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(1, forwardtest.Spooled(0, 1)))
 				if got := len(s.received()); err != nil || dead != nil || waiting > 0 || got != 6+repeats || len(d.Stats().Ranges) != 1 {
 					t.Errorf("%s: %d requests, %d wait, dead letters %v, ranges %v: %v", delay, got, waiting, dead, d.Stats().Ranges, err)
 				}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 // BenchmarkNATSSend drains into a JetStream server in this process.
@@ -20,7 +21,7 @@ func BenchmarkNATSSend(b *testing.B) {
 		}
 		next += len(ms)
 		b.StartTimer()
-		if n, err := s.Send(b.Context(), orders(0, ms)); n != len(ms) || err != nil {
+		if n, err := forwardtest.Send(b.Context(), s, orders(0, ms)); n != len(ms) || err != nil {
 			b.Fatal(n, err)
 		}
 	}

@@ -92,13 +92,11 @@ func (c *consumer) load(source string) {
 
 // connect returns the sender's connection, or else a new one. onError gets its asynchronous errors and its end.
 func (c *consumer) connect(ctx context.Context, onError func(error)) (conn *nats.Conn, release func(), err error) {
-	if c.fetcher.share != nil {
-		conn, release, err = c.fetcher.share(ctx, onError)
-		if conn != nil || err != nil {
-			return conn, release, err
-		}
+	conn, release, err = c.fetcher.driver.Share(ctx, onError)
+	if conn != nil || err != nil {
+		return conn, release, err
 	}
-	conn, err = c.fetcher.up.Dial(ctx)
+	conn, err = c.fetcher.driver.Dial(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -146,8 +144,8 @@ func deniable[T any](ctx context.Context, c *consumer, tokens string, request fu
 
 // apiPrefix returns the prefix of JetStream API subjects in the upstream's domain.
 func (c *consumer) apiPrefix() string {
-	if up, ok := c.fetcher.up.(interface{ Domain() string }); ok && up.Domain() != "" {
-		return "$JS." + up.Domain() + ".API."
+	if domain := c.fetcher.driver.o.Domain; domain != "" {
+		return "$JS." + domain + ".API."
 	}
 	return jetstream.DefaultAPIPrefix
 }

@@ -5,25 +5,12 @@ import (
 	"context"
 	"errors"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
-// A Dialer makes connections for downlinks. It is a Driver, or a user's Sender that has this method. Its method
-// Domain, if it has one, names the JetStream domain.
-type Dialer interface {
-	Dial(context.Context) (*nats.Conn, error)
-}
-
-// NewFetcher returns a Fetcher that dials a connection for each downlink.
-func NewFetcher(up Dialer) fetch.Fetcher { return fetcher{up: up} }
-
 type fetcher struct {
 	fetch.NoReplies
-	up Dialer
-	// share is Driver.Share, or nil for a user's Sender.
-	share func(ctx context.Context, onError func(error)) (conn *nats.Conn, release func(), err error)
+	driver *Driver
 }
 
 func (fetcher) Prepare(s fetch.Subscription) (fetch.Subscription, error) {

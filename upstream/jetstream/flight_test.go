@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 const (
@@ -90,7 +91,7 @@ func TestNATSAcceptsAPrefixOfASlidingWindow(t *testing.T) {
 					}
 					stream.answer(m, answer)
 				})
-				n, err := s.Send(t.Context(), orders(0, ms))
+				n, err := forwardtest.Send(t.Context(), s, orders(0, ms))
 				if rejected := (*forward.RejectedError)(nil); n != position || !errors.Is(err, forward.ErrUnavailable) || errors.As(err, &rejected) {
 					t.Fatalf("accepted %d: %v", n, err)
 				}
@@ -127,7 +128,7 @@ func TestNATSTakesALostAnswerForNotStored(t *testing.T) {
 						stream.answer(m, answerStored)
 					}
 				})
-				n, err := s.Send(t.Context(), orders(0, ms))
+				n, err := forwardtest.Send(t.Context(), s, orders(0, ms))
 				if rejected := (*forward.RejectedError)(nil); n != position || !errors.Is(err, forward.ErrUnavailable) || errors.As(err, &rejected) {
 					t.Fatalf("accepted %d: %v", n, err)
 				}
@@ -139,7 +140,7 @@ func TestNATSTakesALostAnswerForNotStored(t *testing.T) {
 					stream.answer(late, answerStored)
 					stream.answer(m, answerFull)
 				})
-				if n, err := s.Send(t.Context(), orders(0, ms[position:position+1])); n != 0 || !strings.Contains(fmt.Sprint(err), "full") {
+				if n, err := forwardtest.Send(t.Context(), s, orders(0, ms[position:position+1])); n != 0 || !strings.Contains(fmt.Sprint(err), "full") {
 					t.Errorf("again: accepted %d: %v", n, err)
 				}
 			})
@@ -166,7 +167,7 @@ func testNATSWaitsOutWhatIsUnderWay(t *testing.T) {
 	}
 	done := make(chan result, 1)
 	go func() {
-		n, err := s.Send(t.Context(), orders(0, spooled(0, 20)))
+		n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(0, 20)))
 		done <- result{n, err}
 	}()
 	<-all
@@ -203,7 +204,7 @@ func testNATSKeepsToItsWindow(t *testing.T) {
 	var all sync.WaitGroup
 	for queue := range queues {
 		all.Go(func() {
-			if n, err := s.Send(t.Context(), orders(queue, spooled(0, count))); n != count || err != nil {
+			if n, err := forwardtest.Send(t.Context(), s, orders(queue, spooled(0, count))); n != count || err != nil {
 				t.Errorf("queue %d: %d, %v", queue, n, err)
 			}
 		})
@@ -252,7 +253,7 @@ func testNATSCarriesNothingOverToTheNextConnection(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	n, err := s.Send(t.Context(), orders(0, ms))
+	n, err := forwardtest.Send(t.Context(), s, orders(0, ms))
 	if n > answered || !errors.Is(err, forward.ErrUnavailable) {
 		t.Fatalf("accepted %d: %v", n, err)
 	}

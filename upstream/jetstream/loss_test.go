@@ -111,7 +111,7 @@ func TestNATSFindsARecreatedStream(t *testing.T) {
 			if idle {
 				j.publishOthers(20)
 				time.Sleep(inspectionInterval + time.Second)
-			} else if n, _ := s.Send(t.Context(), orders(0, spooled(15, 16))); n != 0 {
+			} else if n, _ := forwardtest.Send(t.Context(), s, orders(0, spooled(15, 16))); n != 0 {
 				t.Error("a message after the loss was accepted")
 			}
 			if from := lostFrom(ledger, 0); from != 5 {
@@ -160,7 +160,7 @@ func TestNATSFindsALostTailWithoutAPIRights(t *testing.T) {
 		restore()
 		j.Restart()
 		awaitConnected(t, s)
-		if n, _ := s.Send(t.Context(), orders(0, spooled(30, 31))); n != 0 || lostFrom(ledger, 0) != 10 {
+		if n, _ := forwardtest.Send(t.Context(), s, orders(0, spooled(30, 31))); n != 0 || lostFrom(ledger, 0) != 10 {
 			t.Fatalf("accepted %d, lost from %d", n, lostFrom(ledger, 0))
 		}
 		ledger.Resend(forward.Source{Topic: "orders"}, 10)
@@ -255,7 +255,7 @@ func TestNATSFindsALossAfterAReturn(t *testing.T) {
 						ledger.Inherit(old, all)
 						old.Retire(all)
 					}
-					if n, err := s.Send(t.Context(), orders(0, spooled(int(from), int(to)))); int64(n) != to-from && lostFrom(ledger, 0) < 0 {
+					if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(int(from), int(to)))); int64(n) != to-from && lostFrom(ledger, 0) < 0 {
 						t.Fatalf("accepted %d from offset %d: %v", n, from, err)
 					}
 					ledger.SavePositions()

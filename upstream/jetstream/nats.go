@@ -26,25 +26,61 @@ import (
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
-// Options are described at upstream.NATSOptions.
+// Options configure a Driver. Only URL is required.
 type Options struct {
-	URL, Name string
-	TLS       *tls.Config
-	Network   sockets.Network
+	URL  string // nats://host:port, several joined by commas
+	Name string // of the connection, as the server lists it; default "sluice"
+	TLS  *tls.Config
 
-	User, Password, Token, CredentialsFile string
+	Network sockets.Network // dials servers; nil: the operating system's
 
-	TLSFirst                  bool
-	InboxPrefix, Domain       string
-	Stream, Subject           string
-	MaxPending                int
-	Order                     OrderMode
-	SharedStream              bool
-	AckTimeout, ReconnectWait time.Duration
-	ReadersDecompress         bool
-	Create                    *StreamOptions
-	OnDuplicate               func(topic string, queue int, m *message.Message)
-	Logger                    *slog.Logger
+	User, Password  string
+	Token           string
+	CredentialsFile string // JWT and seed, as made by nsc, or only an nkey seed
+
+	TLSFirst    bool   // start the TLS handshake before the server's greeting; implies TLS
+	InboxPrefix string // prefix of reply subjects; default "_INBOX"
+	Domain      string // JetStream domain of the stream; empty: that of the connected server
+
+	// Stream, when set, is the only stream that may take the messages: a subject
+	// that leads to another one is an error.
+	Stream string
+
+	// Subject is the template of subjects, with {topic} and {queue}; default
+	// "sluice.{topic}". Characters of a topic that subjects do not allow become
+	// '_'.
+	Subject string
+
+	// MaxPending is the most messages without acknowledgement at once; default 32768.
+	MaxPending int
+
+	// Order selects how messages are kept in order; default OrderAuto.
+	Order OrderMode
+
+	// SharedStream says that another sender of this edge may publish the same messages to the same
+	// stream, on other subjects or with other content. Every message id then covers both.
+	SharedStream bool
+
+	// AckTimeout limits a handshake, and the wait for a response while no bytes move; default 10 s.
+	AckTimeout time.Duration
+
+	// ReconnectWait is the pause between attempts to connect, to which up to the
+	// same is added at random; default 1 s.
+	ReconnectWait time.Duration
+
+	// ReadersDecompress says that all who read the stream know HeaderEncoding. Without it bodies
+	// travel plain, whatever a Batch asks for.
+	ReadersDecompress bool
+
+	// Create, when set, makes Stream if it does not exist. A stream that exists is
+	// left as it is.
+	Create *StreamOptions
+
+	// OnDuplicate, when set, hears of each message that the server recognised as
+	// one that it has. It must not wait.
+	OnDuplicate func(topic string, queue int, m *message.Message)
+
+	Logger *slog.Logger // nil: discard
 }
 
 // An OrderMode selects how a NATS sender keeps messages in order when the stream fails to store one.
@@ -258,13 +294,10 @@ func (s *Driver) Reset(r forward.Remedy) {
 // Features implements forward.Sender.
 func (s *Driver) Features() forward.Features {
 	return forward.Features{
-		Destination: s.Destination(), Pipelined: true, BatchLimit: s.batchLimit, UseLedger: s.UseLedger, Link: s.link, Probe: s.Probe, Verify: s.Verify,
-		AskTime: s.askTime, Downlinks: fetcher{up: s, share: s.Share},
+		Destination: s.Destination(), BatchLimit: s.batchLimit, UseLedger: s.UseLedger, Link: s.link, Probe: s.Probe, Verify: s.Verify,
+		AskTime: s.askTime, Downlinks: fetcher{driver: s},
 	}
 }
-
-// Domain returns the configured JetStream domain, or "" for that of the connected server.
-func (s *Driver) Domain() string { return s.o.Domain }
 
 // Destination returns a text that is equal for two senders with the same servers, domain, stream
 // and subject template. It contains no credentials and does not depend on the order of the servers.

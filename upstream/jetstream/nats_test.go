@@ -18,6 +18,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
@@ -228,13 +229,13 @@ func TestNATSWithoutStreamSaysSo(t *testing.T) { natstest.Bubble(t, testNATSWith
 func testNATSWithoutStreamSaysSo(t *testing.T) {
 	j := startJetStream(t)
 	s := toNATS(t, j, Options{Stream: "EDGE"})
-	n, err := s.Send(t.Context(), orders(0, spooled(0, 3)))
+	n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(0, 3)))
 	if n != 0 || !errors.Is(err, ErrNoStream) || !errors.Is(err, forward.ErrUnavailable) ||
 		!strings.Contains(err.Error(), "sluice.orders") || !strings.Contains(err.Error(), "EDGE") {
 		t.Errorf("%d, %v", n, err)
 	}
 	j.update(natsjs.StreamConfig{Name: "OTHER", Subjects: []string{"sluice.>"}})
-	n, err = s.Send(t.Context(), orders(0, spooled(0, 3)))
+	n, err = forwardtest.Send(t.Context(), s, orders(0, spooled(0, 3)))
 	if n != 0 || !errors.Is(err, ErrNoStream) || !strings.Contains(err.Error(), "another stream") {
 		t.Errorf("wrong stream: %d, %v", n, err)
 	}
@@ -300,7 +301,7 @@ func TestNATSAcceptsAPrefixWhereverItFails(t *testing.T) {
 				j.update(config)
 				s := toNATS(t, j, Options{Stream: stream, Subject: stream, MaxPending: window})
 				ms := spooled(0, count)
-				n, err := s.Send(t.Context(), orders(0, ms))
+				n, err := forwardtest.Send(t.Context(), s, orders(0, ms))
 				var rejected *forward.RejectedError
 				if n != position || !errors.Is(err, forward.ErrUnavailable) || errors.As(err, &rejected) {
 					t.Fatalf("accepted %d: %v", n, err)
@@ -333,7 +334,7 @@ func TestNATSRejectsWhatIsTooLarge(t *testing.T) {
 				if limit > 0 {
 					ms[bad].Body = make([]byte, 1100)
 				}
-				n, err := s.Send(t.Context(), orders(0, ms))
+				n, err := forwardtest.Send(t.Context(), s, orders(0, ms))
 				var rejected *forward.RejectedError
 				if n != bad || !errors.As(err, &rejected) || errors.Is(err, forward.ErrUnavailable) {
 					t.Fatalf("accepted %d: %v", n, err)
@@ -381,7 +382,7 @@ func testNATSFailsAtOnceWhileDisconnected(t *testing.T) {
 		_, err := s.connected()
 		return err != nil
 	})
-	if n, err := s.Send(t.Context(), orders(0, spooled(3, 6))); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
+	if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(3, 6))); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
 		t.Errorf("%d, %v", n, err)
 	}
 	j.Restart()
@@ -414,7 +415,7 @@ func testNATSKeepsOrderAcrossRestartsOfTheServer(t *testing.T) {
 			kill <- struct{}{}
 			kills = kills[1:]
 		}
-		n, err := s.Send(t.Context(), orders(0, ms[sent:min(sent+500, len(ms))]))
+		n, err := forwardtest.Send(t.Context(), s, orders(0, ms[sent:min(sent+500, len(ms))]))
 		if err != nil && !errors.Is(err, forward.ErrUnavailable) {
 			t.Fatalf("after %d: %v", sent, err)
 		}
@@ -461,11 +462,11 @@ func testNATSRunsBeforeTheServerDoes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.Send(t.Context(), orders(0, spooled(0, 1))); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
+	if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(0, 1))); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
 		t.Errorf("not running: %d, %v", n, err)
 	}
 	running(t, s)
-	if n, err := s.Send(t.Context(), orders(0, spooled(0, 1))); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
+	if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(0, 1))); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
 		t.Errorf("no server: %d, %v", n, err)
 	}
 	j.Restart()
@@ -484,7 +485,7 @@ func TestNATSSendsManyQueuesAtOnce(t *testing.T) {
 		all.Go(func() {
 			ms := spooled(queue*1000, queue*1000+300)
 			for sent := 0; sent < len(ms); sent += 100 {
-				if n, err := s.Send(t.Context(), orders(queue, ms[sent:sent+100])); n != 100 || err != nil {
+				if n, err := forwardtest.Send(t.Context(), s, orders(queue, ms[sent:sent+100])); n != 100 || err != nil {
 					t.Errorf("queue %d: %d, %v", queue, n, err)
 				}
 			}
@@ -512,7 +513,7 @@ func testNATSSendEndsWithItsContext(t *testing.T) {
 	s := edge(t, j)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if n, err := s.Send(ctx, orders(0, spooled(0, 3))); n != 0 || !errors.Is(err, context.Canceled) {
+	if n, err := forwardtest.Send(ctx, s, orders(0, spooled(0, 3))); n != 0 || !errors.Is(err, context.Canceled) {
 		t.Errorf("%d, %v", n, err)
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 
@@ -247,7 +248,7 @@ func TestNATSOrderWhenTheStreamIsFull(t *testing.T) {
 				s, _ := startSender(t, j, Options{Stream: "EDGE", Order: tt.mode, Network: network}, nil)
 				ms := spooled(0, 4)
 				ms[0].Body, ms[1].Body = bytes.Repeat([]byte("0"), 2000), bytes.Repeat([]byte("1"), 2000)
-				if n, err := s.Send(t.Context(), orders(0, ms)); n != 1 || !errors.Is(err, forward.ErrUnavailable) {
+				if n, err := forwardtest.Send(t.Context(), s, orders(0, ms)); n != 1 || !errors.Is(err, forward.ErrUnavailable) {
 					t.Fatalf("accepted %d: %v", n, err)
 				}
 				time.Sleep(time.Minute) // the stream forgets the ids
@@ -338,7 +339,7 @@ func TestNATSIgnoresASecondAcknowledgement(t *testing.T) {
 			stream.answer(first, answerStored)
 		})
 		sendAll(t, s, spooled(0, 1))
-		if n, err := s.Send(t.Context(), orders(0, spooled(1, 2))); n != 0 || !errors.Is(err, forward.ErrUnanswered) {
+		if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(1, 2))); n != 0 || !errors.Is(err, forward.ErrUnanswered) {
 			t.Errorf("accepted %d: %v", n, err)
 		}
 	})
@@ -391,7 +392,7 @@ func TestNATSNeverPublishesBeforeTheDueTime(t *testing.T) {
 			s, _ := startSender(t, j, Options{Stream: "EDGE", Order: tt.mode}, nil)
 			ms, due := spooled(0, 4), time.Now().Add(time.Minute).Truncate(time.Second)
 			ms[2].SetProperty(message.PropertyTimerDeliverMillis, strconv.FormatInt(due.UnixMilli(), 10))
-			n, err := s.Send(t.Context(), orders(0, ms))
+			n, err := forwardtest.Send(t.Context(), s, orders(0, ms))
 			if rejected, ok := errors.AsType[*forward.RejectedError](err); n != 2 || !ok || !rejected.NotBefore.Equal(due) || len(j.bodies("EDGE")) != 2 {
 				t.Errorf("%s: accepted %d: %v", tt.name, n, err)
 			}
@@ -405,7 +406,7 @@ func TestNATSDoesNotExpandABodyBeyondMaxPayload(t *testing.T) {
 	natstest.Bubble(t, func(t *testing.T) {
 		j, ms := startJetStream(t), spooled(0, 1)
 		ms[0].Body, ms[0].SysFlag = must(message.Compress(message.CompressionZlib, make([]byte, 1<<20))), message.Compressed|message.CompressionZlib
-		_, err := edge(t, j).Send(t.Context(), orders(0, ms))
+		_, err := forwardtest.Send(t.Context(), edge(t, j), orders(0, ms))
 		if _, ok := errors.AsType[*forward.RejectedError](err); !ok || !strings.Contains(err.Error(), "max_payload") {
 			t.Errorf("for readers of plain bodies: %v", err)
 		}

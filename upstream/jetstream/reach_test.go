@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 // Downlinks and probes call Dial. An acknowledgement timeout must close the sender's connection, not theirs.
@@ -24,7 +25,7 @@ func TestNATSReconnectsAfterTimeoutAndKeepsDialledConnections(t *testing.T) {
 		defer dialled.Close()
 
 		stream.play(func(string, *nats.Msg) {})
-		if _, err := s.Send(t.Context(), orders(0, spooled(0, 1))); !errors.Is(err, forward.ErrUnanswered) {
+		if _, err := forwardtest.Send(t.Context(), s, orders(0, spooled(0, 1))); !errors.Is(err, forward.ErrUnanswered) {
 			t.Fatalf("got %v, want a timeout", err)
 		}
 		if err := dialled.Flush(); err != nil {

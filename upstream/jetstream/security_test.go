@@ -17,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 
 	natsjs "github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nkeys"
@@ -47,7 +48,7 @@ func TestNATSDeniedSubjectFailsAloneAndAtOnce(t *testing.T) {
 			s, _ := startSender(t, j, o, nil)
 			c, began := s.conn.Load(), time.Now()
 			for range 2 {
-				n, err := s.Send(t.Context(), forward.Batch{Source: forward.Source{Topic: "denied"}, Messages: spooled(0, 500)})
+				n, err := forwardtest.Send(t.Context(), s, forward.Batch{Source: forward.Source{Topic: "denied"}, Messages: spooled(0, 500)})
 				if n != 0 || !errors.Is(err, nats.ErrPermissionViolation) || !errors.Is(err, forward.ErrUnavailable) {
 					t.Errorf("accepted %d: %v", n, err)
 				}
@@ -65,7 +66,7 @@ func TestNATSInboxPrefix(t *testing.T) {
 		s := must(New(o))
 		running(t, s)
 		time.Sleep(100 * time.Millisecond)
-		if _, err := s.Send(t.Context(), orders(0, spooled(0, 1))); err == nil || !strings.Contains(err.Error(), "inbox_prefix") {
+		if _, err := forwardtest.Send(t.Context(), s, orders(0, spooled(0, 1))); err == nil || !strings.Contains(err.Error(), "inbox_prefix") {
 			t.Errorf("with the default prefix: %v", err)
 		}
 		o.InboxPrefix = "_IN.edge"
@@ -85,7 +86,7 @@ func TestNATSPublishOnlyUserLeavesOneMessageInAWrongStream(t *testing.T) {
 		o.Stream = "MEANT"
 		s, _ := startSender(t, j, o, nil)
 		for i := range 3 {
-			if n, err := s.Send(t.Context(), orders(0, spooled(i, 10))); n != 0 || !errors.Is(err, ErrNoStream) {
+			if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(i, 10))); n != 0 || !errors.Is(err, ErrNoStream) {
 				t.Errorf("accepted %d: %v", n, err)
 			}
 		}
@@ -126,7 +127,7 @@ func TestNATSDomain(t *testing.T) {
 			t.Errorf("position %+v", forward.DecodePosition(n.Stream))
 		}
 		s = toNATS(t, j, Options{Stream: "EDGE", Domain: "far"})
-		if n, err := s.Send(t.Context(), orders(0, spooled(3, 6))); n != 0 || !errors.Is(err, ErrNoStream) {
+		if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(3, 6))); n != 0 || !errors.Is(err, ErrNoStream) {
 			t.Errorf("another domain: accepted %d: %v", n, err)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 func TestAWebSocketIsCompressedWhereTheServerOffersIt(t *testing.T) {
@@ -26,7 +27,7 @@ func TestAWebSocketIsCompressedWhereTheServerOffersIt(t *testing.T) {
 		for i := range b.Messages {
 			b.Messages[i].Body = body
 		}
-		if n, err := s.Send(t.Context(), b); n != count || err != nil || j.bodies("EDGE")[count-1] != string(body) {
+		if n, err := forwardtest.Send(t.Context(), s, b); n != count || err != nil || j.bodies("EDGE")[count-1] != string(body) {
 			t.Fatalf("accepted %d: %v", n, err)
 		}
 		onLink, counted := s.link.Bytes(), int64(s.Stats().WireBytes)
@@ -46,12 +47,12 @@ func TestMessagesForAWebSocketWaitInOrderForTheEndOfACork(t *testing.T) {
 	all := spooled(0, 1+count)
 	// The fourth message does not fit, and takes the first three with it.
 	all[4].Body = bytes.Repeat([]byte("a"), maxCorkedBytes)
-	if n, err := s.Send(t.Context(), orders(0, all[:1])); n != 1 || err != nil {
+	if n, err := forwardtest.Send(t.Context(), s, orders(0, all[:1])); n != 1 || err != nil {
 		t.Fatalf("accepted %d: %v", n, err)
 	}
 	uncork, sent := s.link.Cork(), make(chan error, 1)
 	go func() {
-		_, err := s.Send(t.Context(), orders(0, all[1:]))
+		_, err := forwardtest.Send(t.Context(), s, orders(0, all[1:]))
 		sent <- err
 	}()
 	fixture.Eventually(t, func() error {

@@ -23,7 +23,7 @@ func TestRestoredSpoolRepeatsNothingAfterKafkaHasForgottenTheProducer(t *testing
 			forwardtest.SendAll(t, first, ms[i:i+1])
 		}
 		r.fail(kmsg.EndTxn, "", kerr.CoordinatorNotAvailable)
-		if accepted, err := first.Send(t.Context(), forwardtest.Orders(0, ms[30:])); accepted != 0 || !errors.Is(err, forward.ErrUnavailable) {
+		if accepted, err := forwardtest.Send(t.Context(), first, forwardtest.Orders(0, ms[30:])); accepted != 0 || !errors.Is(err, forward.ErrUnavailable) {
 			t.Fatalf("accepted %d without a commit: %v", accepted, err)
 		}
 		r.SetHook(nil)
@@ -68,7 +68,7 @@ func TestReconnectingReadsOnlyAFewCursors(t *testing.T) {
 			forwardtest.SendAll(t, d, ms[i:i+1])
 		}
 		r.fail(kmsg.EndTxn, "", kerr.CoordinatorNotAvailable)
-		if _, err := d.Send(t.Context(), forwardtest.Orders(0, ms[500:])); err == nil {
+		if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms[500:])); err == nil {
 			t.Fatal("accepted without a commit")
 		}
 		r.SetHook(nil)
@@ -120,7 +120,7 @@ func TestLossOfRecordsWithoutASavedPositionIsRepaired(t *testing.T) {
 		d := r.start(notes, "")
 		forwardtest.SendAll(t, d, ms[10:20])
 		r.CreateTopic("orders", 4, false)
-		if accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[20:])); accepted > 0 {
+		if accepted, _ := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms[20:])); accepted > 0 {
 			t.Errorf("%d messages have overtaken the lost ones", accepted)
 		}
 		n, _ := d.Ledger().Note(orders)
@@ -145,7 +145,7 @@ func TestOmittedMarkersAreWritten(t *testing.T) {
 			if r.OmitMarkers(c.omitted...); !c.answered {
 				r.fail(kmsg.EndTxn, "", kerr.RequestTimedOut)
 			}
-			accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[10:]))
+			accepted, _ := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms[10:]))
 			r.SetHook(nil)
 			r.OmitMarkers()
 			if c.restart {
@@ -197,7 +197,7 @@ func TestReplayOfADeadLetterAfterACrashIsNoLoss(t *testing.T) {
 		var removed atomic.Bool
 		d.Ledger().UseHistory(func(forward.Source, int64, int64) (int64, bool) { return 10, removed.Load() })
 		letter := forward.Batch{Source: forward.Source{Topic: orders.Topic, Track: 2}, Topic: "letters", Messages: ms[10:]}
-		if _, err := d.Send(t.Context(), letter); err != nil {
+		if _, err := forwardtest.Send(t.Context(), d, letter); err != nil {
 			t.Fatal(err)
 		}
 		removed.Store(true)
@@ -265,7 +265,7 @@ func TestOutageOfTheCoordinatorCausesNoFallback(t *testing.T) {
 		for _, key := range []kmsg.Key{kmsg.FindCoordinator, kmsg.InitProducerID} {
 			r.fail(key, "", kerr.CoordinatorNotAvailable)
 			for queue := range 2 { // the second has never been sent
-				if accepted, err := d.Send(t.Context(), forwardtest.Orders(queue, ms[1:])); accepted != 0 || len(d.problems("core")) > 0 {
+				if accepted, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(queue, ms[1:])); accepted != 0 || len(d.problems("core")) > 0 {
 					t.Errorf("queue %d: accepted %d: %v, %v", queue, accepted, err, d.problems("core"))
 				}
 			}

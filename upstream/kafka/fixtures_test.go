@@ -78,7 +78,7 @@ func (r *rig) requireBodies(topic string, ms ...[]message.Message) {
 func deliver(t *testing.T, d *Driver, ms []message.Message) (rejected []int64) {
 	t.Helper()
 	for attempts := 0; len(ms) > 0; attempts++ {
-		accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+		accepted, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms))
 		if ms = ms[accepted:]; forward.Rejection(err) != nil {
 			rejected, ms = append(rejected, ms[0].QueueOffset), ms[1:]
 		} else if attempts > 20 {
@@ -93,7 +93,7 @@ func deliver(t *testing.T, d *Driver, ms []message.Message) (rejected []int64) {
 func sendAfterRestart(t *testing.T, d *Driver, ms []message.Message) (accepted int) {
 	t.Helper()
 	for range kafkatest.Brokers + 1 {
-		accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+		accepted, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms))
 		if _, broken := errors.AsType[*connError](err); accepted > 0 || !broken {
 			return accepted
 		}

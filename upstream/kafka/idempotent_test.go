@@ -39,7 +39,7 @@ func (r *rig) startIdempotent() *Driver {
 func (r *rig) sendFailing(d *Driver, ms []message.Message, key kmsg.Key, code *kerr.Error) {
 	r.t.Helper()
 	r.fail(key, "", code)
-	if accepted, _ := d.Send(r.t.Context(), forwardtest.Orders(0, ms)); accepted > 0 {
+	if accepted, _ := forwardtest.Send(r.t.Context(), d, forwardtest.Orders(0, ms)); accepted > 0 {
 		r.t.Fatalf("accepted %d despite %v", accepted, code)
 	}
 	r.SetHook(nil)
@@ -82,7 +82,7 @@ func TestMixedOutcomesRepeatNothingAfterAnOutageAndAReload(t *testing.T) {
 				r, ms := newRig(t), keyed(forwardtest.Spooled(0, 60))
 				d := r.startIdempotent()
 				r.failNext(kerr.NotEnoughReplicasAfterAppend.Code, 0, kerr.RequestTimedOut.Code, kerr.NotEnoughReplicas.Code)
-				accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[:40]))
+				accepted, _ := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms[:40]))
 				r.Stop()
 				r.MoveLeaders()
 				time.Sleep(time.Hour)
@@ -112,7 +112,7 @@ func TestSourcesShareAPartitionAndFewProducerIDs(t *testing.T) {
 		for sender := range senders {
 			sending.Go(func() {
 				for i := 1 + sender; i < len(ms); i += senders {
-					if _, err := d.Send(t.Context(), forwardtest.Orders(i, ms[i:i+1])); err != nil {
+					if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(i, ms[i:i+1])); err != nil {
 						t.Error(err)
 					}
 				}
@@ -188,7 +188,7 @@ func TestLossOfRecordsThatAreNotAcceptedYetIsRepaired(t *testing.T) {
 		d := r.startWith(new(forwardtest.NoteStore).Open("edge"), Options{NoTransactions: true, Topic: "{tag}"})
 		restore := r.BackUp("orders")
 		r.fail(kmsg.Produce, "other", kerr.NotEnoughReplicas)
-		if accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms)); accepted > 0 {
+		if accepted, _ := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms)); accepted > 0 {
 			t.Fatalf("accepted %d", accepted)
 		}
 		r.SetHook(nil)
@@ -338,7 +338,7 @@ func TestSingleReadingCostsLittleMoreThanWithLibrdkafka(t *testing.T) {
 				ms[i].Body = fmt.Appendf(nil, `{"device": "pump-07", "ts": %d, "temp": 61.3, "bar": 5.12, "rpm": 1450, "state": "running"}`, ms[i].BornTimestamp)
 				ms[i].SetProperty(message.PropertyUniqueKey, forward.FallbackKey(&ms[i]))
 				ms[i].SetProperty(message.PropertyShardingKey, "pump-07")
-				_, err := d.Send(t.Context(), forward.Batch{Source: orders, Messages: ms[i : i+1], Compression: forward.Auto})
+				_, err := forwardtest.Send(t.Context(), d, forward.Batch{Source: orders, Messages: ms[i : i+1], Compression: forward.Auto})
 				fixture.Must(t, err)
 				time.Sleep(5 * time.Second)
 			}
@@ -367,7 +367,7 @@ func TestMarkerOfAnAbandonedTransactionHidesNoLoss(t *testing.T) {
 			r.sendFailing(d, ms, failing, code)
 			restore := r.BackUp()
 			d = r.startWith(d.Ledger(), Options{NoTransactions: true, Topic: "shared"})
-			_, err := d.Send(t.Context(), forward.Batch{Source: other, Topic: orders.Topic, Messages: ms})
+			_, err := forwardtest.Send(t.Context(), d, forward.Batch{Source: other, Topic: orders.Topic, Messages: ms})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -392,7 +392,7 @@ func TestLossIsSavedBeforeAnotherQueueRefillsThePartition(t *testing.T) {
 		deliver(t, d, ms[10:])
 		restore()
 		synctest.Wait()
-		_, err := d.Send(t.Context(), forward.Batch{Source: forward.Source{Topic: orders.Topic, Queue: 1}, Topic: orders.Topic, Messages: ms})
+		_, err := forwardtest.Send(t.Context(), d, forward.Batch{Source: forward.Source{Topic: orders.Topic, Queue: 1}, Topic: orders.Topic, Messages: ms})
 		if err != nil {
 			t.Fatal(err)
 		}

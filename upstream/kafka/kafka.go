@@ -136,7 +136,7 @@ func (d *Driver) Reset(r forward.Remedy) {
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination,
-		Pipelined:   true, UseLedger: d.UseLedger, Link: d.cluster.link, Problems: d.problems,
+		UseLedger:   d.UseLedger, Link: d.cluster.link, Problems: d.problems,
 		Throttled: func() time.Time { return *cmp.Or(d.cluster.throttled.Load(), new(time.Time)) },
 		UseSecret: func(secret string) { d.secret.Store(&secret) },
 		Probe:     d.cluster.verify,

@@ -102,7 +102,7 @@ func TestAnotherQueueDoesNotHideALoss(t *testing.T) {
 		r.sendAndSave(notes, keyed(forwardtest.Spooled(0, 10)))
 		r.CreateTopic("orders", 4, false)
 		d := r.start(notes, "")
-		if _, err := d.Send(t.Context(), forwardtest.Orders(1, keyed(forwardtest.Spooled(0, 100)))); err != nil {
+		if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(1, keyed(forwardtest.Spooled(0, 100)))); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
@@ -134,7 +134,7 @@ func TestLossOfARetryIsRepaired(t *testing.T) {
 		d := r.start(new(forwardtest.NoteStore), "")
 		deliver(t, d, ms[:10])
 		r.fail(kmsg.Produce, "", kerr.NotEnoughReplicas)
-		if accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[10:20])); accepted > 0 {
+		if accepted, _ := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms[10:20])); accepted > 0 {
 			t.Fatalf("accepted %d", accepted)
 		}
 		r.SetHook(nil)
@@ -159,7 +159,7 @@ func TestLossInOnePartitionHasTheOthersChecked(t *testing.T) {
 		}
 		time.Sleep(2 * flushTime)
 		r.CreateTopic("orders", 4, false)
-		if accepted, _ := d.Send(t.Context(), forwardtest.Orders(0, ms[next:next+1])); accepted > 0 {
+		if accepted, _ := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms[next:next+1])); accepted > 0 {
 			t.Fatal("a message has overtaken the lost ones")
 		}
 		time.Sleep(time.Minute)

@@ -49,7 +49,7 @@ func TestAThrottleTimeIsNoTimeout(t *testing.T) {
 		var queues sync.WaitGroup
 		for queue := range 4 {
 			queues.Go(func() {
-				if _, err := d.Send(t.Context(), forwardtest.Orders(queue, forwardtest.Spooled(0, 5))); err != nil {
+				if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(queue, forwardtest.Spooled(0, 5))); err != nil {
 					t.Error(err)
 				}
 			})

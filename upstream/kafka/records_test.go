@@ -111,10 +111,10 @@ func TestDeniedTopicOfAMessageBlocksNoQueueAndEmptiesNoBacklog(t *testing.T) {
 				}
 			}
 			d := r.start(new(forwardtest.NoteStore), "{tag}")
-			if _, err := d.Send(t.Context(), forwardtest.Orders(0, ms)); !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "the user's rights") {
+			if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms)); !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), "the user's rights") {
 				t.Errorf("%v: with settings that have delivered nothing, got %v", key, err)
 			}
-			if _, err := d.Send(t.Context(), forwardtest.Orders(1, ms[1:2])); err != nil {
+			if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(1, ms[1:2])); err != nil {
 				t.Fatal(err)
 			}
 			if rejected := deliver(t, d, ms[:47]); !slices.Equal(rejected, []int64{0, 20, 21, 40, 41, 42, 43, 44, 45, 46}) {
@@ -147,7 +147,7 @@ func TestFailuresOfATopicAreTransient(t *testing.T) {
 			r, ms := newRig(t), forwardtest.Spooled(0, 1)
 			r.fail(c.key, "orders", c.code)
 			d := r.start(new(forwardtest.NoteStore), "")
-			if _, err := d.Send(t.Context(), forwardtest.Orders(0, ms)); !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), c.want) {
+			if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms)); !errors.Is(err, forward.ErrUnavailable) || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want a transient error with %q", err, c.want)
 			}
 			r.SetHook(nil)

@@ -220,7 +220,7 @@ func (s *Set) deliveries(name string) *forward.Ledger {
 	if s.o.Ledger == nil {
 		return nil
 	}
-	return (*forward.Ledger)(s.o.Ledger(name))
+	return s.o.Ledger(name)
 }
 
 // reroute gives all lanes their routes under a new plan. existing has the lanes whose cursors are older than the plan.

@@ -10,8 +10,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/mqtt"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -32,7 +32,7 @@ func simulateMQTT(t *testing.T, name string, test func(*testing.T, mqttSite)) {
 }
 
 func (s mqttSite) start() {
-	sender, err := upstream.NewMQTT(upstream.MQTTOptions{URL: "mqtt://" + s.server.Address(), Network: s.network})
+	sender, err := mqtt.New(mqtt.Options{URL: "mqtt://" + s.server.Address(), Network: s.network})
 	s.must(err)
 	s.tune(func(u *Upstream) { u.Sender = sender })
 	s.site.start()

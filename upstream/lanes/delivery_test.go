@@ -10,8 +10,8 @@ import (
 
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -20,9 +20,9 @@ func isBad(properties []byte) bool {
 	return bad
 }
 
-func picky(b upstream.Batch) (int, int, error) {
+func picky(b forward.Batch) (int, int, error) {
 	if at := slices.IndexFunc(b.Messages, func(m message.Message) bool { return isBad(m.Properties) }); at >= 0 {
-		return at, at, &upstream.RejectedError{Reason: "never"}
+		return at, at, &forward.RejectedError{Reason: "never"}
 	}
 	return taking(b)
 }

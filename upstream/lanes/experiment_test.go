@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // reportedAs returns the number of messages in the ranges with a cause.
-func reportedAs(s *site, cause upstream.Cause) (n int) {
+func reportedAs(s *site, cause forward.Cause) (n int) {
 	for _, r := range s.Status().Upstreams[0].Sender.Ranges {
 		if r.Cause == cause {
 			n += int(r.To - r.From)
@@ -44,8 +44,8 @@ func TestRefusalOfEverythingIsAnOutage(t *testing.T) {
 		r.require(s, 3*time.Minute, 601, 0)
 		want(t, "in order", slices.IsSorted(r.arrivals()), true)
 		if style.protocol == "single" {
-			want(t, "reported as reordered", reportedAs(s, upstream.CauseReordered), 0)
-			within(t, "reported as duplicates", reportedAs(s, upstream.CauseUnanswered), 0, 60)
+			want(t, "reported as reordered", reportedAs(s, forward.CauseReordered), 0)
+			within(t, "reported as duplicates", reportedAs(s, forward.CauseUnanswered), 0, 60)
 		}
 	})
 }
@@ -113,7 +113,7 @@ func TestMessagesThatRecoverAfterAWitnessAreReported(t *testing.T) {
 		r.refuse(nil)
 		r.require(s, time.Minute, 10, 0)
 		want(t, "the first to arrive is a later one", r.arrivals()[0] >= 5, true)
-		want(t, "reported as reordered", reportedAs(s, upstream.CauseReordered) >= 5, true)
+		want(t, "reported as reordered", reportedAs(s, forward.CauseReordered) >= 5, true)
 	})
 }
 
@@ -223,7 +223,7 @@ func TestLiveTrackBorrowsAWitness(t *testing.T) {
 		r.require(s, 2*time.Minute, 110, 1)
 		_, copies, _ := r.counts()
 		want(t, "copies", copies, 111)
-		want(t, "reported as duplicates", reportedAs(s, upstream.CauseUnanswered), 1)
+		want(t, "reported as duplicates", reportedAs(s, forward.CauseUnanswered), 1)
 	})
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -23,11 +23,11 @@ type located struct {
 	destination string
 }
 
-func (l located) Destination() string { return l.destination }
+func (l located) Features() forward.Features { return forward.Features{Destination: l.destination} }
 
 // only returns settings with one upstream, which leads to f.
 func only(name string, f *far, destination string) Settings {
-	u := Upstream{Name: name, Sender: located{f, destination}, FreshShare: 0.3, Backoff: upstream.Backoff{Random: func() float64 { return 0.5 }}}
+	u := Upstream{Name: name, Sender: located{f, destination}, FreshShare: 0.3, Backoff: forward.Backoff{Random: func() float64 { return 0.5 }}}
 	return Settings{[]Rule{{Topics: []string{"*"}, Upstream: name}}, map[string]Upstream{name: u}}
 }
 

@@ -21,8 +21,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -71,7 +72,7 @@ func simulate(t *testing.T, f func(t *testing.T, s *site)) {
 
 func (s *site) add(name string) *far {
 	f := newFar(s.t)
-	s.settings.Upstreams[name] = Upstream{Name: name, Sender: f, FreshShare: 0.3, Backoff: upstream.Backoff{Random: func() float64 { return 0.5 }}}
+	s.settings.Upstreams[name] = Upstream{Name: name, Sender: f, FreshShare: 0.3, Backoff: forward.Backoff{Random: func() float64 { return 0.5 }}}
 	return f
 }
 
@@ -266,16 +267,16 @@ func (hasty) Space(string) (int64, int64, error)         { return 1 << 40, 1 << 
 func (hastyFile) Sync() error                            { return nil }
 
 var (
-	errRefused = fmt.Errorf("%w: connection refused", upstream.ErrUnavailable)
+	errRefused = fmt.Errorf("%w: connection refused", forward.ErrUnavailable)
 	errSilence = errors.New("the sender says nothing until it is cut off")
 )
 
 // A behaviour says how many messages of a batch are stored, and how many of them acknowledged.
-type behaviour func(b upstream.Batch) (stored, accepted int, err error)
+type behaviour func(b forward.Batch) (stored, accepted int, err error)
 
-func refusing(upstream.Batch) (int, int, error) { return 0, 0, errRefused }
-func silent(upstream.Batch) (int, int, error)   { return 0, 0, errSilence }
-func taking(b upstream.Batch) (int, int, error) { return len(b.Messages), len(b.Messages), nil }
+func refusing(forward.Batch) (int, int, error) { return 0, 0, errRefused }
+func silent(forward.Batch) (int, int, error)   { return 0, 0, errSilence }
+func taking(b forward.Batch) (int, int, error) { return len(b.Messages), len(b.Messages), nil }
 
 // far is an upstream behind a shared pipe. Like our broker it drops what is not beyond the last
 // message of its track, so that a lane that breaks the contract loses messages.
@@ -283,11 +284,12 @@ type far struct {
 	t         *testing.T
 	bandwidth int // bytes per second; 0: any
 	forgetful bool
+	lockstep  forwardtest.Lockstep
 
 	mu       sync.Mutex
 	does     behaviour
 	free     time.Time // when the pipe is
-	next     map[upstream.Source]int64
+	next     map[forward.Source]int64
 	tracks   map[place]int
 	arrivals []arrival
 	tally
@@ -312,7 +314,7 @@ type arrival struct {
 }
 
 func newFar(t *testing.T) *far {
-	return &far{t: t, next: map[upstream.Source]int64{}, tracks: map[place]int{}}
+	return &far{t: t, next: map[forward.Source]int64{}, tracks: map[place]int{}}
 }
 
 func (f *far) locked(do func()) {
@@ -335,11 +337,15 @@ func (f *far) Run(ctx context.Context) error {
 	return nil
 }
 
-func (f *far) Reset(r upstream.Remedy)                     { f.locked(func() { f.resets += fmt.Sprint(int(r)) }) }
-func (f *far) Queues(context.Context, string) (int, error) { return 0, nil }
-func (f *far) Stats() upstream.Stats                       { return upstream.Stats{WireBytes: f.seen().wire} }
+func (f *far) Reset(r forward.Remedy)     { f.locked(func() { f.resets += fmt.Sprint(int(r)) }) }
+func (f *far) Features() forward.Features { return forward.Features{} }
+func (f *far) Stats() forward.Stats       { return forward.Stats{WireBytes: f.seen().wire} }
 
-func (f *far) Send(ctx context.Context, b upstream.Batch) (int, error) {
+func (f *far) Start(ctx context.Context, b forward.Batch) forward.Pending {
+	return f.lockstep.Start(ctx, b, f.send)
+}
+
+func (f *far) send(ctx context.Context, b forward.Batch) (int, error) {
 	accepted, takes, err := f.take(b)
 	if errors.Is(err, errSilence) {
 		takes = wake.Forever
@@ -351,7 +357,7 @@ func (f *far) Send(ctx context.Context, b upstream.Batch) (int, error) {
 	return accepted, err
 }
 
-func (f *far) take(b upstream.Batch) (accepted int, takes time.Duration, err error) {
+func (f *far) take(b forward.Batch) (accepted int, takes time.Duration, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	stored, accepted, err := taking(b)

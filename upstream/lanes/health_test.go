@@ -4,12 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
-func askingForAPause(upstream.Batch) (int, int, error) {
-	return 0, 0, &upstream.BusyError{After: time.Second, Err: errRefused}
+func askingForAPause(forward.Batch) (int, int, error) {
+	return 0, 0, &forward.BusyError{After: time.Second, Err: errRefused}
 }
 
 func TestUpstreamThatOnlyAsksForPausesIsStalled(t *testing.T) {
@@ -53,7 +52,7 @@ func TestEndlessPausesCauseAFailover(t *testing.T) {
 
 func TestTopicThatOnlyGetsPausesIsStalled(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
-		s.core.behave(func(b upstream.Batch) (int, int, error) {
+		s.core.behave(func(b forward.Batch) (int, int, error) {
 			if b.Topic == "full" {
 				return askingForAPause(b)
 			}
@@ -108,7 +107,7 @@ func TestRecurringFaultsOfAnUpstreamAreNoQuota(t *testing.T) {
 		for second := range 60 {
 			switch second % 20 {
 			case 0:
-				s.core.behave(func(upstream.Batch) (int, int, error) {
+				s.core.behave(func(forward.Batch) (int, int, error) {
 					return 0, 0, &forward.BusyError{After: time.Second, Err: errRefused, Fault: true}
 				})
 			case 5:

@@ -10,7 +10,6 @@ import (
 
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/segment"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
@@ -163,5 +162,5 @@ func featuresOf(u Upstream) forward.Features {
 	if u.Sender == nil {
 		return forward.Features{}
 	}
-	return upstream.Adapt(u.Sender).Features()
+	return u.Sender.Features()
 }

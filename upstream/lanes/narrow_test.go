@@ -15,7 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -84,9 +84,13 @@ func (busyNetwork) Dial(context.Context, string) (net.Conn, error) {
 	return busyConn{c}, nil
 }
 
-func (c *cutting) Send(ctx context.Context, b upstream.Batch) (int, error) {
+func (c *cutting) Start(ctx context.Context, b forward.Batch) forward.Pending {
+	return c.lockstep.Start(ctx, b, c.send)
+}
+
+func (c *cutting) send(ctx context.Context, b forward.Batch) (int, error) {
 	if len(b.Messages[0].Body) == bodyBytes || c.steady.Load() {
-		return c.far.Send(ctx, b)
+		return c.far.send(ctx, b)
 	}
 	conn, err := c.link.Dial(ctx, "core:1")
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestHoursOfOutageCostOneProbeAtATimeAndEndByThemselves(t *testing.T) {
@@ -35,8 +35,8 @@ func TestHoursOfOutageCostOneProbeAtATimeAndEndByThemselves(t *testing.T) {
 
 func TestServerHintHoldsAllLanes(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
-		s.core.behave(func(upstream.Batch) (int, int, error) {
-			return 0, 0, &upstream.BusyError{After: 10 * time.Minute, Err: errRefused}
+		s.core.behave(func(forward.Batch) (int, int, error) {
+			return 0, 0, &forward.BusyError{After: 10 * time.Minute, Err: errRefused}
 		})
 		s.start()
 		s.put("a", "", 1)
@@ -59,7 +59,7 @@ func TestBlackHoleIsStalledAndClimbsTheLadder(t *testing.T) {
 		pass(61 * time.Second)
 		want(t, "state", s.lane("t").State, Stalled)
 		pass(130 * time.Second)
-		want(t, "remedies", s.core.seen().resets, fmt.Sprintf("%d%d", upstream.Reconnect, upstream.Resolve))
+		want(t, "remedies", s.core.seen().resets, fmt.Sprintf("%d%d", forward.Reconnect, forward.Resolve))
 		want(t, "restarts", s.Status().Upstreams[0].Healings[healRestart], 1)
 		want(t, "backlog", s.lane("t").Backlog, 5)
 		s.must(s.Progressing())
@@ -74,9 +74,13 @@ type wedged struct {
 	release chan struct{}
 }
 
-func (w wedged) Send(ctx context.Context, b upstream.Batch) (int, error) {
+func (w wedged) Start(ctx context.Context, b forward.Batch) forward.Pending {
+	return w.lockstep.Start(ctx, b, w.send)
+}
+
+func (w wedged) send(ctx context.Context, b forward.Batch) (int, error) {
 	<-w.release
-	return w.far.Send(ctx, b)
+	return w.far.send(ctx, b)
 }
 
 func TestWedgedLaneIsNotProgressing(t *testing.T) {
@@ -85,7 +89,7 @@ func TestWedgedLaneIsNotProgressing(t *testing.T) {
 		s.tune(func(u *Upstream) { u.Sender = w })
 		s.start()
 		s.put("t", "", 1)
-		pass(3 * time.Minute)
+		pass(33 * time.Minute) // a sender gets half an hour for its own timeouts
 		want(t, "progressing", s.Progressing() == nil, false)
 		want(t, "state", s.lane("t").State, Stalled)
 		close(w.release)
@@ -97,7 +101,7 @@ func TestWedgedLaneIsNotProgressing(t *testing.T) {
 func TestOneFailingTopicHoldsUpNoOther(t *testing.T) {
 	fixture.Slow(t)
 	simulate(t, func(t *testing.T, s *site) {
-		s.core.behave(func(b upstream.Batch) (int, int, error) {
+		s.core.behave(func(b forward.Batch) (int, int, error) {
 			if b.Topic == "forbidden" {
 				return refusing(b)
 			}

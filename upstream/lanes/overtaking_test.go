@@ -13,7 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -156,6 +156,7 @@ func TestRandomFaultsAndPowerCutsLoseAndReorderNothing(t *testing.T) {
 				}
 				s.limit(Profile{Rate: 20_000})
 				s.tune(func(u *Upstream) { u.StallAfter, u.Backoff.Max = time.Second, time.Second })
+				s.core.lockstep.Timeout = time.Second
 				s.fragile()
 				s.start()
 				keys := s.torment(seed)
@@ -172,7 +173,7 @@ func TestRandomFaultsAndPowerCutsLoseAndReorderNothing(t *testing.T) {
 // torment returns the keys of the messages that each topic got.
 func (s *site) torment(seed uint64) (keys []string) {
 	random, dice := rand.New(rand.NewPCG(seed, 0)), rand.New(rand.NewPCG(seed, 1))
-	lossy := func(b upstream.Batch) (int, int, error) {
+	lossy := func(b forward.Batch) (int, int, error) {
 		if stored := dice.IntN(3 * len(b.Messages)); stored <= len(b.Messages) {
 			return stored, dice.IntN(max(stored, 1)), errRefused
 		}

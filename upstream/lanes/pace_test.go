@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -20,7 +20,7 @@ type serverQuota struct {
 	refused int // messages
 }
 
-func (q *serverQuota) judge(b upstream.Batch) (int, int, error) {
+func (q *serverQuota) judge(b forward.Batch) (int, int, error) {
 	q.tokens, q.at = min(q.tokens+time.Since(q.at).Seconds()*q.rate, q.burst), time.Now()
 	cost, n := float64(len(b.Messages)), 0
 	if q.requests {
@@ -34,7 +34,7 @@ func (q *serverQuota) judge(b upstream.Batch) (int, int, error) {
 		n = int(q.tokens)
 	}
 	q.tokens, q.refused = q.tokens-float64(n), q.refused+len(b.Messages)-n
-	return n, n, &upstream.BusyError{After: time.Second, Err: errRefused}
+	return n, n, &forward.BusyError{After: time.Second, Err: errRefused}
 }
 
 func TestPaceFollowsAQuota(t *testing.T) {

@@ -52,7 +52,7 @@ func (s *Set) quiesce(forwarders []*forwarder) (err error) {
 func suspendReplaced(old *plan, upstreams map[string]Upstream) (resume func()) {
 	var replaced []*scheduler
 	for name, sched := range old.schedulers {
-		if sched.sender.Load().given != upstreams[name].Sender {
+		if sched.sender.Load().Sender != upstreams[name].Sender {
 			sched.setSuspended(true)
 			replaced = append(replaced, sched)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -25,39 +25,40 @@ type pipelined struct {
 	unconfirmed bool
 
 	// Guarded by far.mu.
-	halted map[upstream.Source]bool
+	halted map[forward.Source]bool
 	sent   int // messages, whether stored or not
 }
 
-type pendingFunc func() upstream.Result
+type pendingFunc func() forward.Result
 
-func (f pendingFunc) Wait() upstream.Result { return f() }
+func (f pendingFunc) Wait() forward.Result { return f() }
 
 // pipeline puts the site's upstream behind a link with a round trip time.
 func (s *site) pipeline(roundTrip time.Duration) *pipelined {
-	p := &pipelined{far: s.core, roundTrip: roundTrip, halted: map[upstream.Source]bool{}}
+	p := &pipelined{far: s.core, roundTrip: roundTrip, halted: map[forward.Source]bool{}}
 	s.tune(func(u *Upstream) { u.Sender = p })
 	return p
 }
 
-func (p *pipelined) Start(ctx context.Context, b upstream.Batch) upstream.Pending {
+func (p *pipelined) Start(ctx context.Context, b forward.Batch) forward.Pending {
 	var halted bool
 	p.locked(func() { halted, p.sent = b.Continues && p.halted[b.Source], p.sent+len(b.Messages) })
 	if halted {
-		return upstream.Result{Err: upstream.ErrRestart}
+		return forward.Result{Err: forward.ErrRestart}
 	}
+	b.Sending()
 	accepted, takes, err := p.take(b)
 	p.locked(func() { p.halted[b.Source] = err != nil })
 	if errors.Is(err, errSilence) {
-		takes, err = time.Second, fmt.Errorf("%w: %w", upstream.ErrUnavailable, upstream.ErrUnanswered)
+		takes, err = time.Second, fmt.Errorf("%w: %w", forward.ErrUnavailable, forward.ErrUnanswered)
 	}
 	due := time.Now().Add(takes + p.roundTrip)
-	return pendingFunc(func() upstream.Result {
+	return pendingFunc(func() forward.Result {
 		wake.Sleep(ctx, time.Until(due))
 		if ctx.Err() != nil {
-			return upstream.Result{Err: ctx.Err()}
+			return forward.Result{Err: ctx.Err()}
 		}
-		return upstream.Result{Accepted: accepted, Unconfirmed: p.unconfirmed, Err: err}
+		return forward.Result{Accepted: accepted, Unconfirmed: p.unconfirmed, Err: err}
 	})
 }
 
@@ -199,6 +200,8 @@ func TestForwardingResumesWithin30SecondsOfAnyOutage(t *testing.T) {
 // tracing is an upstream that has the trace topic.
 type tracing struct{ *far }
 
+func (t tracing) Features() forward.Features { return forward.Features{Queues: t.Queues} }
+
 func (tracing) Queues(context.Context, string) (int, error) { return 1, nil }
 
 func TestTracesGoOnlyToUpstreamsThatHaveTheTopic(t *testing.T) {
@@ -222,6 +225,8 @@ type denyingTraces struct {
 
 var errTracesDenied = protocol.Errorf(protocol.NoPermission, "User:edge has no permission to access Topic:%s", message.TopicTrace)
 
+func (d denyingTraces) Features() forward.Features { return forward.Features{Queues: d.Queues} }
+
 func (d denyingTraces) Queues(context.Context, string) (int, error) {
 	if d.route {
 		return 0, errTracesDenied
@@ -232,7 +237,7 @@ func (d denyingTraces) Queues(context.Context, string) (int, error) {
 func TestDeniedTracesCountAsFiltered(t *testing.T) {
 	for _, route := range []bool{true, false} {
 		simulate(t, func(t *testing.T, s *site) {
-			s.core.behave(func(upstream.Batch) (int, int, error) { return 0, 0, errTracesDenied })
+			s.core.behave(func(forward.Batch) (int, int, error) { return 0, 0, errTracesDenied })
 			s.tune(func(u *Upstream) { u.Sender = denyingTraces{s.core, route} })
 			s.start()
 			s.put(message.TopicTrace, "", 3)
@@ -271,6 +276,8 @@ type flakyRoutes struct {
 	*pipelined
 	lookups atomic.Int32
 }
+
+func (f *flakyRoutes) Features() forward.Features { return forward.Features{Queues: f.Queues} }
 
 func (f *flakyRoutes) Queues(context.Context, string) (int, error) {
 	if f.lookups.Add(1) == 2 {

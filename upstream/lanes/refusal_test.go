@@ -16,8 +16,10 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
+	"github.com/sluicemq/sluice/upstream/mqtt"
 )
 
 const refuserRoundTrip = 200 * time.Millisecond
@@ -79,7 +81,7 @@ func (r *refuser) arrivals() []int {
 	return slices.Clone(r.stored)
 }
 
-func (r *refuser) serve(s *site, style refusalStyle) (upstream.Pipeliner, error) {
+func (r *refuser) serve(s *site, style refusalStyle) (forward.Sender, error) {
 	network := memnet.New()
 	if style.protocol == "5" || style.protocol == "3.1.1" {
 		server := mqtttest.Start(s.t, network, mqtttest.Config{Delay: refuserRoundTrip, Judge: func(m mqtttest.Message) mqtttest.Verdict {
@@ -88,7 +90,7 @@ func (r *refuser) serve(s *site, style refusalStyle) (upstream.Pipeliner, error)
 			}
 			return mqtttest.Verdict{Code: byte(style.code), Close: style.code == 0}
 		}})
-		return upstream.NewMQTT(upstream.MQTTOptions{URL: "mqtt://" + server.Address(), Version: style.protocol, Topic: "{property.k}/{offset}", Network: network})
+		return mqtt.New(mqtt.Options{URL: "mqtt://" + server.Address(), Version: style.protocol, Topic: "{property.k}/{offset}", Network: network})
 	}
 	l, err := network.Listen("127.0.0.1:80")
 	s.must(err)
@@ -108,7 +110,7 @@ func (r *refuser) serve(s *site, style refusalStyle) (upstream.Pipeliner, error)
 	})}
 	go func() { _ = server.Serve(l) }()
 	s.t.Cleanup(func() { _ = server.Close(); time.Sleep(refuserRoundTrip) })
-	return upstream.NewHTTP(upstream.HTTPOptions{URL: "http://127.0.0.1/write", Lines: style.protocol == "lines", Network: network})
+	return httpdriver.New(httpdriver.Options{URL: "http://127.0.0.1/write", Lines: style.protocol == "lines", Network: network})
 }
 
 func withEachRefuser(t *testing.T, test func(*testing.T, *site, *refuser, refusalStyle)) {

@@ -119,7 +119,7 @@ func (s *scheduler) conditionLocked() condition {
 }
 
 func (s *scheduler) status() UpstreamStatus {
-	stats := s.sender.Load().given.Stats()
+	stats := s.sender.Load().Stats()
 	profiles := append(slices.Collect(maps.Keys(s.settings.Load().Profiles)), DefaultProfile)
 	slices.Sort(profiles)
 	s.mu.Lock()

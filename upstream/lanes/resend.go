@@ -8,13 +8,12 @@ import (
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
-// Resend makes one attempt with dead letters of one queue, on a track of their own, and returns what
-// upstream.Sender.Send returns. The lane renames and transforms them, and they are scheduled as live
+// Resend makes one attempt with dead letters of one queue, on a track of their own, and returns the fields
+// of a forward.Result. The lane renames and transforms them, and they are scheduled as live
 // data. It must not be called twice at once for one upstream and queue.
 func (s *Set) Resend(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
 	return outcome(s.resend(ctx, name, letters, resendOptions{track: replayTrack}))
@@ -41,25 +40,7 @@ type resendOptions struct {
 
 var errNotWanted = errors.New("the messages are no longer to be sent")
 
-func outcome(r forward.Result) (accepted int, err error) {
-	rejected := forward.Rejection(r.Err)
-	if rejected == nil {
-		return r.Accepted, r.Err
-	}
-	exported := &upstream.RejectedError{Reason: rejected.Reason, NotBefore: rejected.NotBefore}
-	if rejected.Letter == (forward.Letter{}) {
-		return r.Accepted, exported
-	}
-	return r.Accepted, rejection{exported, rejected}
-}
-
-// A rejection is the exported error, and the one that also says what is left of the letter.
-type rejection struct {
-	*upstream.RejectedError
-	detailed *forward.RejectedError
-}
-
-func (r rejection) Unwrap() []error { return []error{r.RejectedError, r.detailed} }
+func outcome(r forward.Result) (accepted int, err error) { return r.Accepted, r.Err }
 
 // resend returns the result of the last batch, with the accepted messages of all.
 func (s *Set) resend(ctx context.Context, name string, letters []message.Message, o resendOptions) (r forward.Result) {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
@@ -52,11 +51,10 @@ type scheduler struct {
 	openedFor int
 }
 
-// A sender is an upstream.Sender for as long as a scheduler uses it.
+// A sender is a forward.Sender for as long as a scheduler uses it.
 type sender struct {
 	forward.Sender
 	forward.Features
-	given   upstream.Sender // as the settings have it
 	life    context.Context
 	retire  context.CancelFunc
 	running bool // guarded by Set.mu
@@ -65,8 +63,8 @@ type sender struct {
 	inquiry timeInquiry
 }
 
-func newSender(given upstream.Sender) *sender {
-	s := &sender{Sender: upstream.Adapt(given), given: given}
+func newSender(given forward.Sender) *sender {
+	s := &sender{Sender: given}
 	s.Features, s.charges = s.Sender.Features(), charges{wire: s.Stats().WireBytes, due: wake.NewSignal()}
 	s.life, s.retire = context.WithCancel(context.Background())
 	s.contact = contact{due: wake.NewSignal(), pending: s.Verify != nil}
@@ -197,7 +195,7 @@ func (s *scheduler) apply(u Upstream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.settings.Store(&u)
-	if old := s.sender.Load(); old == nil || old.given != u.Sender {
+	if old := s.sender.Load(); old == nil || old.Sender != u.Sender {
 		next := newSender(u.Sender)
 		next.shareTime(s.quota.clock, s.name)
 		s.sender.Store(next)

@@ -34,7 +34,7 @@ func (f *forwarder) use(ctx context.Context, t *transmission) {
 
 	// A batch that ends without reaching the sender, as one of traces can, must hold back the next one itself.
 	reachesSender := t.unprepared == nil && f.queue.Topic() != message.TopicTrace
-	pipelined := t.sender.Pipelined && !t.serial && reachesSender
+	pipelined := !t.serial && reachesSender
 	divert()
 	began := time.Now()
 	pending := f.start(t, b)

@@ -17,7 +17,6 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 	"github.com/sluicemq/sluice/upstream/timestamps"
@@ -76,7 +75,7 @@ type Options struct {
 	Handover bool
 	// Ledger returns the ledger that the senders of an upstream use, also for a name that is no longer
 	// configured. Without it, lost messages are not sent again and a rename starts new broker cursors.
-	Ledger func(upstream string) *upstream.Ledger
+	Ledger func(upstream string) *forward.Ledger
 	// Period (may be nil) returns times between which the messages in [from, to) of a queue were stored, once a broker has
 	// deleted them. Both are zero if that is unknown.
 	Period func(q *spool.Queue, from, to int64) (first, last time.Time)

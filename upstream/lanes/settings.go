@@ -10,7 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
@@ -38,15 +38,15 @@ type Rule struct {
 // sender may be replaced without anything being lost.
 type Upstream struct {
 	Name    string
-	Sender  upstream.Sender  // comparable; run by the Set, at most once
-	Limit   spool.Limit      // most messages and bytes in one batch; default 1024 and 1 MiB
-	Backoff upstream.Backoff // default 1 s to 15 s
+	Sender  forward.Sender  // comparable; run by the Set, at most once
+	Limit   spool.Limit     // most messages and bytes in one batch; default 1024 and 1 MiB
+	Backoff forward.Backoff // default 1 s to 15 s
 
 	Profiles   map[string]Profile // DefaultProfile has no limits unless it is given
 	Profile    string             // the one in force until an operator says otherwise
 	FreshShare float64            // part of the link that live data is sure of, below 1; 0: nothing overtakes
 
-	StallAfter    time.Duration // without an acknowledgement; also ends the Send of a Sender that is no Pipeliner. Default 1 min
+	StallAfter    time.Duration // without an acknowledgement; default 1 min
 	FailoverAfter time.Duration // of failures, until lanes turn to the next upstream; default 30 s
 }
 

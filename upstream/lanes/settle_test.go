@@ -9,12 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestARestartIsNotLoggedAsAnError(t *testing.T) {
-	for err, level := range map[error]string{errors.Join(upstream.ErrRestart): "level=INFO", errPoison: "level=ERROR"} {
+	for err, level := range map[error]string{errors.Join(forward.ErrRestart): "level=INFO", errPoison: "level=ERROR"} {
 		var out strings.Builder
 		logFault(slog.New(slog.NewTextHandler(&out, nil)), err)
 		want(t, out.String()+" has "+level, strings.Contains(out.String(), level), true)
@@ -27,9 +26,9 @@ type inTrials struct {
 	left atomic.Int32
 }
 
-func (u *inTrials) Start(ctx context.Context, b upstream.Batch) upstream.Pending {
+func (u *inTrials) Start(ctx context.Context, b forward.Batch) forward.Pending {
 	if u.left.Add(-1) >= 0 {
-		return upstream.Result{Err: forward.ErrNextTrial}
+		return forward.Result{Err: forward.ErrNextTrial}
 	}
 	return u.pipelined.Start(ctx, b)
 }

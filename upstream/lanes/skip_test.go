@@ -16,16 +16,16 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
-var errUnavailable = fmt.Errorf("%w: web responds with 503 Service Unavailable", upstream.ErrUnavailable)
+var errUnavailable = fmt.Errorf("%w: web responds with 503 Service Unavailable", forward.ErrUnavailable)
 
 // failingAtBad stores the messages before the first one that has the property "bad".
 func failingAtBad(err error) behaviour {
-	return func(b upstream.Batch) (int, int, error) {
+	return func(b forward.Batch) (int, int, error) {
 		i := slices.IndexFunc(b.Messages, func(m message.Message) bool {
 			_, bad := m.Property("bad")
 			return bad

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // A State says in one word how forwarding goes. It follows acknowledgements, not
@@ -83,7 +83,7 @@ type UpstreamStatus struct {
 	Linger       time.Duration    `json:"linger_ns,omitempty"`    // of the profile
 	UsedToday    int64            `json:"used_today"`             // bytes of the budget
 	Healings     map[string]int64 `json:"healings"`               // by step: reconnect, failover, resolve, restart
-	Sender       upstream.Stats   `json:"sender"`                 // reset when the sender is replaced
+	Sender       forward.Stats    `json:"sender"`                 // reset when the sender is replaced
 	TransferTo   string           `json:"transfer_to,omitempty"`  // the upstream that takes over when this one's lanes go
 	Unreplayable int64            `json:"unreplayable,omitempty"` // possibly lost messages that the spool no longer has
 	Verifying    bool             `json:"verifying,omitempty"`    // the first attempt to reach it has not ended

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -229,23 +228,19 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 		t.entry.scheduler.quota.cover(t.profile, t.budget)
 	}
 	t.locked(func(s *scheduler) {
-		t.since, t.extension = time.Now(), 0
+		t.since = time.Now()
 		t.messages = len(b.Messages)
-		if t.sender.Pipelined { // its own timeouts allow for slow links
-			t.extension = 30*stallAfter + time.Duration(s.window.Bytes()+t.bytes)*time.Millisecond
-		}
+		// The sender has its own timeouts, which allow for slow links.
+		t.extension = 30*stallAfter + time.Duration(s.window.Bytes()+t.bytes)*time.Millisecond
 	})
 	b.Sending = t.sending
 	if t.owner != t.entry.scheduler {
 		b.Ledger = t.owner.deliveries
 	}
-	switch {
-	case t.unprepared != nil:
+	if t.unprepared != nil {
 		pending = forward.Result{Err: t.unprepared}
-	case t.sender.Pipelined:
+	} else {
 		pending = t.sender.Start(t.ctx, b)
-	default:
-		pending = t.sendWithin(stallAfter, b)
 	}
 	wire, first := t.sender.Stats().WireBytes, false
 	t.locked(func(s *scheduler) {
@@ -270,20 +265,6 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 		time.Sleep(time.Millisecond)
 	}
 	return pending
-}
-
-// sendWithin limits the time of a sender that is not pipelined, and so promises no timeouts.
-func (t *transmission) sendWithin(limit time.Duration, b forward.Batch) (r forward.Result) {
-	ctx, cancel := context.WithTimeout(t.ctx, limit)
-	defer cancel()
-	r = t.sender.Start(ctx, b).Wait()
-	if r.Err != nil && forward.Rejection(r.Err) == nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		r.Err = fmt.Errorf("%w: %w for %s", forward.ErrUnavailable, forward.ErrUnanswered, limit)
-		if r.Accepted > 0 {
-			r.Err = forward.ErrRestart
-		}
-	}
-	return r
 }
 
 // complete gives the result of the batch to the scheduler. A zero Result has no effect on the

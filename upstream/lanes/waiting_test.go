@@ -13,8 +13,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
-	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -46,7 +46,7 @@ func (s *site) startWithWebhook(status int) *atomic.Int64 {
 		_ = server.Close()
 		time.Sleep(time.Second)
 	})
-	sender, err := upstream.NewHTTP(upstream.HTTPOptions{URL: "http://127.0.0.1/write", Network: network})
+	sender, err := httpdriver.New(httpdriver.Options{URL: "http://127.0.0.1/write", Network: network})
 	s.must(err)
 	s.tune(func(u *Upstream) { u.Sender = sender })
 	s.settings.Rules[0].Body = "{property.k}"
@@ -85,7 +85,7 @@ func TestWaitingMessageIsNamedAndSkipped(t *testing.T) {
 				want(t, "may be stored", s.mustSkip("a|b", 1).MayBeStored, mayBeStored)
 				u := s.Status().Upstreams[0]
 				want(t, "state", u.State, Online)
-				want(t, "reported", slices.ContainsFunc(u.Sender.Ranges, func(r upstream.Range) bool { return r.Cause == upstream.CauseSkipped }), mayBeStored)
+				want(t, "reported", slices.ContainsFunc(u.Sender.Ranges, func(r forward.Range) bool { return r.Cause == forward.CauseSkipped }), mayBeStored)
 				s.put("a|b", "good", 3)
 				pass(time.Second)
 				want(t, "forwarded", s.lane("a|b").Forwarded, 4)

@@ -194,7 +194,7 @@ func (d *Driver) Reset(r forward.Remedy) {
 // Features implements forward.Sender.
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
-		Destination: d.destination(), Pipelined: true, BatchLimit: d.batchLimit, UseLedger: d.UseLedger, UseSecret: d.usePassword, Link: d.link,
+		Destination: d.destination(), BatchLimit: d.batchLimit, UseLedger: d.UseLedger, UseSecret: d.usePassword, Link: d.link,
 		CursorSuffices: func() bool { return d.Ledger().AllReceived() },
 		Probe:          d.probe, Verify: func(ctx context.Context, _ string) error { return d.probe(ctx) }, Problems: d.problems, PacedBacklog: true,
 		Downlinks: &d.fetcher, MQTT: true,

@@ -55,7 +55,7 @@ func run(t *testing.T, name string, config mqtttest.Config, o Options, test func
 func (s site) deliver(queue int, ms []message.Message, failures int) (rejected []int64, err error) {
 	for len(ms) > 0 && failures >= 0 {
 		var n int
-		n, err = s.Send(s.t.Context(), forwardtest.Orders(queue, ms[:min(len(ms), 40)]))
+		n, err = forwardtest.Send(s.t.Context(), s, forwardtest.Orders(queue, ms[:min(len(ms), 40)]))
 		if ms = ms[n:]; forward.Rejection(err) != nil {
 			rejected, ms, err = append(rejected, ms[0].QueueOffset), ms[1:], nil
 		} else if err != nil {
@@ -130,7 +130,7 @@ func TestIllegalMessagesAreRejectedUnsent(t *testing.T) {
 		"the limit is 65535": with("to", "a", "long", strings.Repeat("\n", 30_000)), "Maximum Packet Size": with("to", strings.Repeat("a", 100)),
 	} {
 		run(t, want, mqtttest.Config{Limits: packets.Properties{MaximumPacketSize: new(uint32(200))}}, Options{Topic: "{property.to}"}, func(t *testing.T, s site) {
-			_, err := s.Send(t.Context(), forwardtest.Orders(0, ms))
+			_, err := forwardtest.Send(t.Context(), s, forwardtest.Orders(0, ms))
 			if wantError(t, err, want); forward.Rejection(err) == nil || s.Stats().WireBytes > 0 {
 				t.Errorf("got %v after %d bytes", err, s.Stats().WireBytes)
 			}

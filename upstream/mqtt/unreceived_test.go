@@ -16,7 +16,7 @@ func TestNoSubscriberIsALossExceptOfRetainedMessagesAndGapRecords(t *testing.T) 
 		run(t, fmt.Sprint(qos), judges("", mqtttest.Verdict{Code: 0x10}), Options{QoS: qos, Topic: "to/{topic}"}, func(t *testing.T, s site) {
 			gaps := forwardtest.Orders(0, with())
 			gaps.Source.Topic = forward.GapTopic
-			_, err := s.Send(t.Context(), gaps)
+			_, err := forwardtest.Send(t.Context(), s, gaps)
 			fixture.Must(t, err)
 			forwardtest.SendAll(t, s, append(with(mqttprops.Retain, "true"), forwardtest.Spooled(1, 4)...))
 			r := s.Stats().Ranges

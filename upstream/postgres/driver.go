@@ -136,7 +136,7 @@ func (d *Driver) Reset(forward.Remedy) { d.pool.closeAll() }
 // Features implements forward.Sender.
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
-		Destination: d.destination, Pipelined: true, UseLedger: d.UseLedger, Link: d.pool.link, UseSecret: d.pool.usePassword,
+		Destination: d.destination, UseLedger: d.UseLedger, Link: d.pool.link, UseSecret: d.pool.usePassword,
 		Sharing: &forward.Sharing{SameTarget: d.sameTarget, User: d.pool.url.User, Store: d.store},
 		Confirm: d.Audit, Problems: d.problems,
 		Verify: func(ctx context.Context, _ string) error { return d.verify(ctx) },

@@ -138,7 +138,7 @@ func TestTableThatDisappearsIsLeftToARestore(t *testing.T) {
 				if restored {
 					load(s)
 				} else {
-					if _, err := d.Send(t.Context(), rest); !errors.Is(err, forward.ErrRestart) {
+					if _, err := forwardtest.Send(t.Context(), d, rest); !errors.Is(err, forward.ErrRestart) {
 						t.Fatalf("got %v, want a loss", err)
 					}
 					d.Ledger().Resend(rest.Source, 0)
@@ -190,7 +190,7 @@ func TestIdleSenderKeepsOneConnectionAndSendsLittle(t *testing.T) {
 		var senders sync.WaitGroup
 		for queue := 1; queue < 100; queue++ {
 			senders.Go(func() {
-				if _, err := d.Send(t.Context(), forwardtest.Orders(queue, readings(0, 1))); err != nil {
+				if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(queue, readings(0, 1))); err != nil {
 					t.Error(err)
 				}
 			})

@@ -35,7 +35,7 @@ func readings(from, to int) []message.Message {
 func deliver(t *testing.T, d *Driver, ms []message.Message) (rejected []int64) {
 	t.Helper()
 	for len(ms) > 0 {
-		accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+		accepted, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms))
 		if ms = ms[accepted:]; forward.Rejection(err) != nil {
 			rejected, ms = append(rejected, ms[0].QueueOffset), ms[1:]
 		} else {
@@ -48,7 +48,7 @@ func deliver(t *testing.T, d *Driver, ms []message.Message) (rejected []int64) {
 // outage requires that ms wait, and returns the cause.
 func outage(t *testing.T, d *Driver, ms []message.Message) string {
 	t.Helper()
-	accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+	accepted, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms))
 	if accepted > 0 || !errors.Is(err, forward.ErrUnavailable) {
 		t.Fatalf("accepted %d messages with the error %v, want an outage", accepted, err)
 	}

@@ -142,7 +142,7 @@ func TestRowIsRejectedIfALaterOneWouldBeStored(t *testing.T) {
 	d := startOn(t, s, "", `INSERT INTO vetted SELECT (m->'body'->>'n')::int FROM jsonb_array_elements($1) m`)
 	var rejected []int64
 	for ms := readings(0, 100); len(ms) > 0; {
-		accepted, err := d.Send(t.Context(), forwardtest.Orders(0, ms))
+		accepted, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, ms))
 		if ms = ms[accepted:]; forward.Rejection(err) != nil {
 			rejected, ms = append(rejected, ms[0].QueueOffset), ms[1:]
 		} else if err != nil && ms[0].QueueOffset != 37 {

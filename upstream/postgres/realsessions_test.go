@@ -33,7 +33,7 @@ func TestSendersCreateTheTablesTogether(t *testing.T) {
 		d.UseLedger(new(forwardtest.NoteStore).Open(fmt.Sprint("shop-", queue)))
 		forwardtest.Run(t, d)
 		senders.Go(func() {
-			if _, err := d.Send(t.Context(), forwardtest.Orders(queue, readings(0, 10))); err != nil {
+			if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(queue, readings(0, 10))); err != nil {
 				t.Error(err)
 			}
 		})
@@ -217,7 +217,7 @@ func TestAbandonedSessionsAreEnded(t *testing.T) {
 				for range 2 {
 					fixture.Eventually(t, func() error {
 						queue++
-						if _, err := d.Send(t.Context(), forwardtest.Orders(queue, readings(0, 1))); !strings.Contains(fmt.Sprint(err), "synchronous standby") {
+						if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(queue, readings(0, 1))); !strings.Contains(fmt.Sprint(err), "synchronous standby") {
 							return fmt.Errorf("got %w", err)
 						}
 						return nil

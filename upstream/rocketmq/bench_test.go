@@ -5,6 +5,7 @@ import (
 
 	"github.com/sluicemq/sluice/client/clienttest"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 // BenchmarkPack is what the sender itself does per message of 1 KiB.
@@ -43,7 +44,7 @@ func BenchmarkRocketMQSend(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		if n, err := s.Send(b.Context(), orders(0, ms)); n != len(ms) || err != nil {
+		if n, err := forwardtest.Send(b.Context(), s, orders(0, ms)); n != len(ms) || err != nil {
 			b.Fatal(n, err)
 		}
 	}

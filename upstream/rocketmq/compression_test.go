@@ -14,14 +14,14 @@ import (
 var formats = map[forward.Compression]message.SysFlag{forward.LZ4: message.CompressionLZ4, forward.Zstd: message.CompressionZstd}
 
 // sendCompressed sends three messages, of which the second is too short to gain.
-func sendCompressed(t *testing.T, s forwardtest.Sender, from int, kind forward.Compression) []message.Message {
+func sendCompressed(t *testing.T, s forward.Sender, from int, kind forward.Compression) []message.Message {
 	t.Helper()
 	b := orders(0, spooled(from, from+3))
 	b.Compression = kind
 	for _, i := range []int{0, 2} {
 		b.Messages[i].Body = bytes.Repeat(b.Messages[i].Body, 400)
 	}
-	if n, err := s.Send(t.Context(), b); n != 3 || err != nil {
+	if n, err := forwardtest.Send(t.Context(), s, b); n != 3 || err != nil {
 		t.Fatalf("accepted %d: %v", n, err)
 	}
 	return b.Messages

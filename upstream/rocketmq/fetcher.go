@@ -9,15 +9,7 @@ import (
 	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
-// A ClientSharer lends a client to downlinks. It is a Driver, or a user's Sender that has this method.
-type ClientSharer interface {
-	ShareClient(context.Context) (*SharedClient, error)
-}
-
-// NewFetcher returns the Fetcher that pulls with the clients of up.
-func NewFetcher(up ClientSharer) fetch.Fetcher { return fetcher{up} }
-
-type fetcher struct{ up ClientSharer }
+type fetcher struct{ up *Driver }
 
 func (fetcher) Prepare(s fetch.Subscription) (fetch.Subscription, error) {
 	s.To = cmp.Or(s.To, s.From)

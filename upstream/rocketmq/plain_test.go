@@ -22,6 +22,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 // apacheConfig is the configuration of a fakeApache. The zero value is a 5.4.0 broker with its defaults.
@@ -175,7 +176,7 @@ func (a *fakeApache) forward(t *testing.T, ms []message.Message) map[int64]*forw
 	t.Helper()
 	rejections := map[int64]*forward.RejectedError{}
 	for len(ms) > 0 {
-		n, err := a.sender.Send(t.Context(), orders(0, ms))
+		n, err := forwardtest.Send(t.Context(), a.sender, orders(0, ms))
 		if rejected, ok := errors.AsType[*forward.RejectedError](err); ok {
 			rejections[ms[n].QueueOffset] = rejected
 			n++
@@ -241,7 +242,7 @@ func TestPlainSendDeliversEmptyBodies(t *testing.T) {
 			for _, part := range [][]message.Message{ms[:1], ms[1:3], ms[3:]} {
 				b := orders(0, part)
 				b.Compression = compression
-				if n, err := a.sender.Send(t.Context(), b); n != len(part) || err != nil {
+				if n, err := forwardtest.Send(t.Context(), a.sender, b); n != len(part) || err != nil {
 					t.Fatalf("accepted %d: %v", n, err)
 				}
 			}
@@ -281,7 +282,7 @@ func TestPlainSendReportsDuplicatesOnlyWhenPossible(t *testing.T) {
 	} {
 		runInBubble(t, failure.Remark, func(t *testing.T) {
 			a, ms := startApache(t, apacheConfig{failure: &failure}), spooled(0, 3)
-			if n, err := a.sender.Send(t.Context(), orders(0, ms)); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
+			if n, err := forwardtest.Send(t.Context(), a.sender, orders(0, ms)); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
 				t.Fatalf("accepted %d: %v", n, err)
 			}
 			a.configure(apacheConfig{})
@@ -339,7 +340,7 @@ func TestPlainSendRejectsNothingDuringAnOutage(t *testing.T) {
 			a, ms := startApache(t, config), padded(spooled(0, 300), 1000)
 			ms[0].Body = nil
 			for range 20 {
-				n, err := a.sender.Send(t.Context(), orders(0, ms))
+				n, err := forwardtest.Send(t.Context(), a.sender, orders(0, ms))
 				if _, rejected := errors.AsType[*forward.RejectedError](err); n != 0 || rejected || !errors.Is(err, forward.ErrUnavailable) {
 					t.Fatalf("accepted %d: %v", n, err)
 				}
@@ -568,7 +569,7 @@ func TestPlainSendCrossesASlowLinkOnce(t *testing.T) {
 		cluster.Broker("broker-a").CreateTopic("orders", 1)
 		s, b := rocketMQ(t, cluster, Options{}), orders(0, padded(spooled(0, 1), 4_000_000))
 		b.Compression = forward.Auto
-		if n, err := s.Send(t.Context(), b); n != 1 || err != nil {
+		if n, err := forwardtest.Send(t.Context(), s, b); n != 1 || err != nil {
 			t.Fatalf("accepted %d: %v", n, err)
 		}
 		stored := cluster.Broker("broker-a").Messages("orders", 0)

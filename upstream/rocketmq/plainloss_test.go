@@ -76,7 +76,7 @@ func (f *lossFixture) sendUnanswered(ms []message.Message, received func()) {
 		return clienttest.Verdict{Close: true}
 	})
 	defer f.cluster.Control(protocol.SendBatchMessage, nil)
-	_, err := f.sender.Send(f.t.Context(), orders(0, ms))
+	_, err := forwardtest.Send(f.t.Context(), f.sender, orders(0, ms))
 	if !errors.Is(err, forward.ErrUnavailable) {
 		f.t.Fatal(err)
 	}
@@ -377,7 +377,7 @@ func TestPlainLossInTheFormerTarget(t *testing.T) {
 				return clienttest.Refuse(protocol.TopicNotExist, "topic[orders] not exist")
 			})
 			f.start(new(forwardtest.NoteStore).Open("edge"))
-			if _, err := f.sender.Send(t.Context(), forward.Batch{Source: forward.Source{Topic: "other"}, Messages: spooled(0, 1)}); err != nil {
+			if _, err := forwardtest.Send(t.Context(), f.sender, forward.Batch{Source: forward.Source{Topic: "other"}, Messages: spooled(0, 1)}); err != nil {
 				t.Fatal(err)
 			}
 			f.send(0, spooled(0, 10))

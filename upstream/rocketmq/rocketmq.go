@@ -35,18 +35,29 @@ import (
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
-// Options are described at upstream.RocketMQOptions.
+// Options configure a Driver. Only NameServers is required.
 type Options struct {
-	NameServers   []string
-	TLS           *tls.Config
-	Signer        *signature.Signer
-	Network       sockets.Network
-	Group         string
+	NameServers []string // host:port
+	TLS         *tls.Config
+	Signer      *signature.Signer // nil: requests are not signed
+
+	Network sockets.Network // dials servers; nil: the operating system's
+
+	// Group is the producer group; default SLUICE_SIDECAR.
+	Group string
+
+	// MaxBatchBytes bounds the body of one request: default 1 MiB, at most 4 MiB,
+	// which is what brokers take by default.
 	MaxBatchBytes int
-	Timeout       time.Duration
-	RouteInterval time.Duration
-	RerouteAfter  time.Duration
-	Logger        *slog.Logger
+
+	Timeout       time.Duration // of a handshake, and of a request whose bytes do not move; default 10 s
+	RouteInterval time.Duration // the age at which a route that is used is refreshed; default 30 s
+
+	// RerouteAfter is how long messages with an unknown outcome wait for their Sluice broker when
+	// the route leads to another, before they go there and are reported; default 1 min.
+	RerouteAfter time.Duration
+
+	Logger *slog.Logger // nil: discard
 }
 
 const (
@@ -165,10 +176,10 @@ func (s *Driver) Serve(ctx context.Context) error {
 // Features implements forward.Sender.
 func (s *Driver) Features() forward.Features {
 	return forward.Features{
-		Destination: s.Destination(), Pipelined: true, UseLedger: s.UseLedger, Link: s.link,
+		Destination: s.Destination(), UseLedger: s.UseLedger, Link: s.link,
 		Probe: s.Probe, Verify: s.Verify, AskTime: s.askTime, Queues: s.Queues, CanDelay: s.CanDelay, Rerouted: s.Rerouted, Tally: s.Tally,
 		Rate: s.rate.Load, Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
-		UseAgent: func(a fleet.Agent) { s.agent = a }, Enrolled: s.agent != nil, Denial: s.denial, Downlinks: NewFetcher(s),
+		UseAgent: func(a fleet.Agent) { s.agent = a }, Enrolled: s.agent != nil, Denial: s.denial, Downlinks: fetcher{s},
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
 func rocketMQ(t *testing.T, cluster *clienttest.Cluster, o Options) *Driver {
@@ -191,7 +192,7 @@ func TestRocketMQAcceptsAPrefixWhereverItFails(t *testing.T) {
 					for i := range ms { // three to a request
 						ms[i].Body = append(ms[i].Body, make([]byte, 1200)...)
 					}
-					n, err := s.Send(t.Context(), orders(0, ms))
+					n, err := forwardtest.Send(t.Context(), s, orders(0, ms))
 					var rejected *forward.RejectedError
 					if n != position*perFrame || !errors.Is(err, forward.ErrUnavailable) || errors.As(err, &rejected) {
 						t.Fatalf("accepted %d: %v", n, err)
@@ -228,7 +229,7 @@ func testRocketMQCountsAnswers10To12AsStored(t *testing.T) {
 		cluster.Control(protocol.SendBatchMessage, func(clienttest.Request) clienttest.Verdict {
 			return clienttest.Verdict{Answer: protocol.NewResponse(code, "", &protocol.SendMessageResponse{MsgID: "x"}, nil)}
 		})
-		if n, err := s.Send(t.Context(), orders(0, spooled(0, 3))); n != 3 || err != nil {
+		if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(0, 3))); n != 3 || err != nil {
 			t.Errorf("%s: accepted %d, %v", code, n, err)
 		}
 	}
@@ -253,7 +254,7 @@ func testRocketMQKeepsOrderUnderRandomFailures(t *testing.T) {
 	})
 	ms := spooled(0, 600)
 	for sent, rounds := 0, 0; sent < len(ms); rounds++ {
-		n, err := s.Send(t.Context(), orders(0, ms[sent:min(sent+70, len(ms))]))
+		n, err := forwardtest.Send(t.Context(), s, orders(0, ms[sent:min(sent+70, len(ms))]))
 		if err != nil && !errors.Is(err, forward.ErrUnavailable) || rounds > 500 {
 			t.Fatalf("after %d: %v", sent, err)
 		}
@@ -281,7 +282,7 @@ func TestRocketMQFindsTheIllegalMessage(t *testing.T) {
 				cluster.Control(protocol.SendMessageV2, refuse)
 				ms := spooled(0, count)
 				ms[bad].Body = []byte("poison")
-				n, err := s.Send(t.Context(), orders(0, ms))
+				n, err := forwardtest.Send(t.Context(), s, orders(0, ms))
 				var rejected *forward.RejectedError
 				if n != bad || !errors.As(err, &rejected) || errors.Is(err, forward.ErrUnavailable) {
 					t.Fatalf("accepted %d: %v", n, err)
@@ -344,7 +345,7 @@ func testRocketMQMapsQueuesByNumber(t *testing.T) {
 	}
 	for round := range 3 {
 		for queue := range 8 {
-			if n, err := s.Send(t.Context(), orders(queue, spooled(queue, queue+1))); n != 1 || err != nil {
+			if n, err := forwardtest.Send(t.Context(), s, orders(queue, spooled(queue, queue+1))); n != 1 || err != nil {
 				t.Fatalf("%d, %v", n, err)
 			}
 		}
@@ -361,7 +362,7 @@ func testRocketMQMapsQueuesByNumber(t *testing.T) {
 		return n == 5 && err == nil
 	})
 	for _, queue := range []int{4, 8} { // the first keeps its upstream queue, and the second is new
-		if _, err := s.Send(t.Context(), orders(queue, spooled(queue, queue+1))); err != nil {
+		if _, err := forwardtest.Send(t.Context(), s, orders(queue, spooled(queue, queue+1))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -390,7 +391,7 @@ func testRocketMQHasOneRequestUnderWayPerUpstreamQueue(t *testing.T) {
 	for queue := range 8 {
 		all.Go(func() {
 			for i := range 20 {
-				if _, err := s.Send(t.Context(), orders(queue, spooled(i, i+1))); err != nil {
+				if _, err := forwardtest.Send(t.Context(), s, orders(queue, spooled(i, i+1))); err != nil {
 					t.Error(err)
 				}
 			}
@@ -422,7 +423,7 @@ func testRocketMQTopicsAreCreatedByTheirFirstMessage(t *testing.T) {
 	}
 	b.DeleteTopic("orders")
 	b.DeleteTopic(message.TopicAutoCreate)
-	if n, err := s.Send(t.Context(), orders(0, spooled(3, 6))); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
+	if n, err := forwardtest.Send(t.Context(), s, orders(0, spooled(3, 6))); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
 		t.Errorf("without a template: %d, %v", n, err)
 	}
 	b.CreateTopic("orders", 1)
@@ -457,7 +458,7 @@ func testRocketMQOutlivesARestartOfTheBroker(t *testing.T) {
 	ms := spooled(0, 20)
 	sendAll(t, s, ms[:10])
 	b.Stop()
-	if n, err := s.Send(t.Context(), orders(0, ms[10:])); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
+	if n, err := forwardtest.Send(t.Context(), s, orders(0, ms[10:])); n != 0 || !errors.Is(err, forward.ErrUnavailable) {
 		t.Errorf("broker down: %d, %v", n, err)
 	}
 	b.Restart()
@@ -486,7 +487,7 @@ func testRocketMQSendEndsWithItsContext(t *testing.T) {
 		cancel()
 		return clienttest.Verdict{Ignore: true}
 	})
-	if n, err := s.Send(ctx, orders(0, spooled(0, 3))); n != 0 || !errors.Is(err, context.Canceled) {
+	if n, err := forwardtest.Send(ctx, s, orders(0, spooled(0, 3))); n != 0 || !errors.Is(err, context.Canceled) {
 		t.Errorf("%d, %v", n, err)
 	}
 }

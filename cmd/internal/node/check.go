@@ -17,7 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/listen"
 	"github.com/sluicemq/sluice/spool/segment/overlay"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/jetstream"
 )
 
 // Check returns all that would keep a valid configuration from working on this host, as this user and in this directory.
@@ -137,7 +137,7 @@ func (k *checker) upstreams(f configs.Forwarding) {
 		_, err = readSecret("", u.Login().PasswordFile)
 		k.add(key+"."+passwordFileKey(u), err)
 		if u.Credentials != "" { // run starts without them, but cannot connect
-			k.add(key+".credentials", upstream.CheckNATSCredentials(u.Credentials))
+			k.add(key+".credentials", jetstream.CheckCredentials(u.Credentials))
 		}
 	}
 }

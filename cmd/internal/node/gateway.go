@@ -12,7 +12,7 @@ import (
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sockets"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // openGateway binds the gateway's listener, if the node has one. It is a dependency, so edges get the last
@@ -71,7 +71,7 @@ func (n *Node) localServer(address string) gateway.LocalServer {
 var errMemberNeedsRestart = errors.New("joining a core sets the edge id, so it needs a restart")
 
 // throughGateways changes the options of a sender so that it reaches its cluster through gateways.
-func (n *Node) throughGateways(o *upstream.RocketMQOptions, u configs.Upstream) error {
+func (n *Node) throughGateways(o *rocketmq.Options, u configs.Upstream) error {
 	member := n.identity.Member()
 	if member != nil && strings.HasSuffix(u.URL, enroll.UnknownAddress) && len(member.Addresses()) > 0 {
 		u.URL = gateway.EnrolledURLs(member.Addresses())

@@ -8,7 +8,6 @@ import (
 	"github.com/sluicemq/sluice/internal/cluster/election"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/sidecar"
-	"github.com/sluicemq/sluice/upstream"
 )
 
 const (
@@ -64,7 +63,7 @@ func (h *loginHistory) updateLocked(since time.Time, c *configs.Config) election
 // lockedOutSince returns since when one of the upstreams keeps rejecting logins, or the zero time.
 func lockedOutSince(s *sidecar.Sidecar) time.Time {
 	for _, u := range s.Settings().Upstreams {
-		if first, last := upstream.Adapt(u.Sender).Features().Link.Rejections(); last.Sub(first) >= lockoutAfter {
+		if first, last := u.Sender.Features().Link.Rejections(); last.Sub(first) >= lockoutAfter {
 			return first
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // Reload reads the configuration and the certificates again, and applies all changes or none. Unlike
@@ -104,7 +104,7 @@ func (t reloadTarget) apply(old, next *configs.Config, applySettings func(forwar
 	}
 	if forwarderChanged {
 		for name, secret := range secrets {
-			if useSecret := upstream.Adapt(settings.Upstreams[name].Sender).Features().UseSecret; useSecret != nil {
+			if useSecret := settings.Upstreams[name].Sender.Features().UseSecret; useSecret != nil {
 				useSecret(secret)
 			}
 		}
@@ -178,8 +178,8 @@ func (t reloadTarget) nextSettings(s forwarder, old, next *configs.Config, chang
 
 // keepsSender reports whether the sender of an upstream outlasts changes. It may outlast a new secret in a file. A secret
 // that is edited in the configuration needs a new sender, whose login the health window tests.
-func keepsSender(old *configs.Config, changes configs.Changes, name string, sender upstream.Sender) bool {
-	if upstream.Adapt(sender).Features().UseSecret != nil && old.Stale() {
+func keepsSender(old *configs.Config, changes configs.Changes, name string, sender forward.Sender) bool {
+	if sender.Features().UseSecret != nil && old.Stale() {
 		prefix := old.Forwarding().UpstreamKey(name)
 		changes = slices.DeleteFunc(slices.Clone(changes), func(c configs.Change) bool {
 			isSecret := c.Key == prefix+".password" || c.Key == prefix+".password_file" || c.Key == prefix+".token"

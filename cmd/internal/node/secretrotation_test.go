@@ -7,7 +7,7 @@ import (
 
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/kafka"
 )
 
 func TestSenderOutlastsOnlyANewSecretInItsFile(t *testing.T) {
@@ -21,7 +21,7 @@ func TestSenderOutlastsOnlyANewSecretInItsFile(t *testing.T) {
 		fixture.Must(t, err)
 		return c
 	}
-	sender, err := upstream.NewKafka(upstream.KafkaOptions{URL: "tls://127.0.0.1:1"})
+	sender, err := kafka.New(kafka.Options{URL: "tls://127.0.0.1:1"})
 	fixture.Must(t, err)
 	token, password := `token: "${file:`+secret+`}"`, `password: "${file:`+secret+`}"`
 	for _, c := range []struct {

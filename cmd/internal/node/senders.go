@@ -10,11 +10,17 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	httpdriver "github.com/sluicemq/sluice/upstream/http"
+	"github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/kafka"
+	"github.com/sluicemq/sluice/upstream/mqtt"
+	"github.com/sluicemq/sluice/upstream/postgres"
+	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // senderConstructors has a row for each kind of upstream.
-var senderConstructors = map[string]func(*Node, senderConfig) (upstream.Sender, error){
+var senderConstructors = map[string]func(*Node, senderConfig) (forward.Sender, error){
 	configs.KindRocketMQ: (*Node).newRocketMQ,
 	configs.KindNATS:     (*Node).newNATS,
 	configs.KindKafka:    (*Node).newKafka,
@@ -32,7 +38,7 @@ type senderConfig struct {
 	log       *slog.Logger
 }
 
-func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error) {
+func (n *Node) newSender(c *configs.Config, name string) (forward.Sender, error) {
 	u, err := withLogin(c.Forwarding().Upstreams[name])
 	if err != nil {
 		return nil, err
@@ -44,9 +50,9 @@ func (n *Node) newSender(c *configs.Config, name string) (upstream.Sender, error
 	return senderConstructors[u.Kind](n, senderConfig{u, name, c, tlsConfig, n.log.With("upstream", name)})
 }
 
-func (n *Node) newRocketMQ(u senderConfig) (upstream.Sender, error) {
+func (n *Node) newRocketMQ(u senderConfig) (forward.Sender, error) {
 	signer := n.auth.upstreamSigner(u.config, u.Upstream)
-	o := upstream.RocketMQOptions{
+	o := rocketmq.Options{
 		NameServers: u.Namesrv, TLS: u.tlsConfig, Signer: signer, Group: u.Group, MaxBatchBytes: int(u.Batch.Bytes),
 		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	}
@@ -58,25 +64,25 @@ func (n *Node) newRocketMQ(u senderConfig) (upstream.Sender, error) {
 			return nil, err
 		}
 	}
-	sender, err := upstream.NewRocketMQ(o)
+	sender, err := rocketmq.New(o)
 	if err == nil && agent.IsCore(u.Upstream) {
-		upstream.Adapt(sender).Features().UseAgent(n.agent)
+		sender.Features().UseAgent(n.agent)
 	}
 	return sender, err
 }
 
-func (n *Node) newNATS(u senderConfig) (upstream.Sender, error) {
-	o := upstream.NATSOptions{
+func (n *Node) newNATS(u senderConfig) (forward.Sender, error) {
+	o := jetstream.Options{
 		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Token: u.Token, CredentialsFile: u.Credentials,
 		Domain: u.Domain, InboxPrefix: u.InboxPrefix, TLSFirst: u.TLSFirst,
-		Order: upstream.OrderMode(u.OrderMode), SharedStream: sharesStream(u.config.Forwarding(), u.name),
+		Order: jetstream.OrderMode(u.OrderMode), SharedStream: sharesStream(u.config.Forwarding(), u.name),
 		Stream: u.Stream, Subject: strings.ReplaceAll(u.Subject, "{stream}", u.Stream), MaxPending: int(u.MaxPending),
 		ReadersDecompress: u.ContentEncoding, AckTimeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	}
 	if u.CreateStream {
-		o.Create = &upstream.StreamOptions{Replicas: int(u.Replicas), Duplicates: time.Duration(u.DuplicateWindow)}
+		o.Create = &jetstream.StreamOptions{Replicas: int(u.Replicas), Duplicates: time.Duration(u.DuplicateWindow)}
 	}
-	return upstream.NewNATS(o)
+	return jetstream.New(o)
 }
 
 // sharesStream reports whether another upstream may put a different copy of a message into the stream
@@ -100,35 +106,35 @@ func sharesStream(s configs.Forwarding, name string) bool {
 	return false
 }
 
-func (n *Node) newMQTT(u senderConfig) (upstream.Sender, error) {
-	return upstream.NewMQTT(upstream.MQTTOptions{
+func (n *Node) newMQTT(u senderConfig) (forward.Sender, error) {
+	return mqtt.New(mqtt.Options{
 		URL: u.URL, User: u.User, Password: u.Password, TLS: u.tlsConfig, Topic: u.Topic, QoS: int(u.QoS), ClientID: u.ClientID, Name: u.name,
 		AddPrefix: u.AddPrefix, RemovePrefix: u.RemovePrefix, StatusTopic: u.StatusTopic, OmitMetadata: !u.Metadata,
 		Version: u.MQTTVersion, Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	})
 }
 
-func (n *Node) newHTTP(u senderConfig) (upstream.Sender, error) {
+func (n *Node) newHTTP(u senderConfig) (forward.Sender, error) {
 	headers := http.Header{}
 	for _, h := range u.Headers {
 		headers.Add(h.Name, h.Value)
 	}
-	return upstream.NewHTTP(upstream.HTTPOptions{
+	return httpdriver.New(httpdriver.Options{
 		URL: u.URL, User: u.User, Password: u.Password, Token: u.Token, Headers: headers, Lines: u.Format == configs.FormatLines, Raw: u.Format == configs.FormatRaw,
 		Gzip: u.ContentEncoding, TLS: u.tlsConfig, MaxBatchBytes: int(u.Batch.Bytes), Timeout: time.Duration(u.Timeout),
 		Network: n.options.Network, Logger: u.log,
 	})
 }
 
-func (n *Node) newKafka(u senderConfig) (upstream.Sender, error) {
-	return upstream.NewKafka(upstream.KafkaOptions{
+func (n *Node) newKafka(u senderConfig) (forward.Sender, error) {
+	return kafka.New(kafka.Options{
 		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Token: u.Token, SASL: u.SASL, Topic: u.Topic, ClientID: u.ClientID,
 		NoTransactions: !u.Transactions, Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	})
 }
 
-func (n *Node) newPostgres(u senderConfig) (upstream.Sender, error) {
-	return upstream.NewPostgres(upstream.PostgresOptions{
+func (n *Node) newPostgres(u senderConfig) (forward.Sender, error) {
+	return postgres.New(postgres.Options{
 		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Table: u.Table, Statement: u.Statement,
 		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	})

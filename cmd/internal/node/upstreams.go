@@ -9,7 +9,7 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
@@ -35,11 +35,11 @@ func LinkProfiles(u configs.Upstream) map[string]lanes.Profile {
 	return profiles
 }
 
-func forwardingOptions(name string, u configs.Upstream, sender upstream.Sender) lanes.Upstream {
+func forwardingOptions(name string, u configs.Upstream, sender forward.Sender) lanes.Upstream {
 	return lanes.Upstream{
 		Name: name, Sender: sender,
 		Limit:    spool.Limit{Messages: int(u.Batch.Messages), Bytes: int(u.Batch.Bytes)},
-		Backoff:  upstream.Backoff{Min: time.Duration(u.Backoff.Min), Max: time.Duration(max(u.Backoff.Max, u.Backoff.Min))},
+		Backoff:  forward.Backoff{Min: time.Duration(u.Backoff.Min), Max: time.Duration(max(u.Backoff.Max, u.Backoff.Min))},
 		Profiles: LinkProfiles(u), Profile: u.Profile, FreshShare: float64(u.FreshShare) / 100,
 		StallAfter:    time.Duration(max(u.StallAfter, u.Timeout)), // the default must not cut a long timeout short
 		FailoverAfter: time.Duration(u.FailoverAfter),

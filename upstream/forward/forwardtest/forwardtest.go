@@ -3,6 +3,7 @@ package forwardtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -14,14 +15,8 @@ import (
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
-// A Sender is a driver with its forward.Core.
-type Sender interface {
-	Run(ctx context.Context) error
-	Send(ctx context.Context, b forward.Batch) (accepted int, err error)
-}
-
 // Run keeps s running until the test ends.
-func Run(t testing.TB, s Sender) {
+func Run(t testing.TB, s forward.Sender) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -74,10 +69,32 @@ func Firsts(list []string) (kept []string) {
 	return kept
 }
 
+// Send delivers a batch while no other of its source is in flight. It returns the fields of a Result, and
+// starts again by itself after forward.ErrRestart.
+func Send(ctx context.Context, s forward.Sender, b forward.Batch) (accepted int, err error) {
+	const maxRestarts = 3 // without progress
+	b.Continues = false
+	for restarts := 0; len(b.Messages) > 0; restarts++ {
+		r := s.Start(ctx, b).Wait()
+		accepted += r.Accepted
+		b.Messages = b.Messages[r.Accepted:]
+		if r.Accepted > 0 || errors.Is(r.Err, forward.ErrNextTrial) {
+			restarts = 0
+		}
+		if !errors.Is(r.Err, forward.ErrRestart) {
+			return accepted, r.Err
+		}
+		if restarts == maxRestarts {
+			return accepted, errors.Join(forward.ErrUnavailable, r.Err)
+		}
+	}
+	return accepted, nil
+}
+
 // SendAll requires that ms are accepted as queue 0 of the topic "orders".
-func SendAll(t *testing.T, s Sender, ms []message.Message) {
+func SendAll(t *testing.T, s forward.Sender, ms []message.Message) {
 	t.Helper()
-	if n, err := s.Send(t.Context(), Orders(0, ms)); n != len(ms) || err != nil {
+	if n, err := Send(t.Context(), s, Orders(0, ms)); n != len(ms) || err != nil {
 		t.Fatalf("accepted %d of %d: %v", n, len(ms), err)
 	}
 }
