@@ -1,5 +1,9 @@
 package configs
 
+import (
+	"github.com/sluicemq/sluice/upstream/lanerule"
+)
+
 // A Config is one whole, checked configuration. It is immutable once loaded: a reload makes a
 // new one.
 type Config struct {
@@ -537,27 +541,8 @@ type Backoff struct {
 	Max Duration `koanf:"max" default:"15s"`
 }
 
-// A Lane sends the topics that match one of its patterns to one upstream. A topic that several
-// lanes match goes to each of their upstreams.
-type Lane struct {
-	// Topic names, in which `*` matches any characters. Required.
-	Topics []string `koanf:"topics"`
-	// Name of the destination. Required.
-	Upstream string `koanf:"upstream"`
-	// Failover upstreams, in order of preference.
-	Failover []string `koanf:"failover"`
-
-	// Template of the topic's name upstream.
-	Rename string `koanf:"rename"`
-	// SQL92 expression over properties. Only matching messages are forwarded.
-	Filter string `koanf:"filter"`
-	// Properties to set, each as `name=template`.
-	Set []string `koanf:"set" format:"template"`
-	// Properties to remove.
-	Remove []string `koanf:"remove" format:"text"`
-	// Template of the forwarded body.
-	Body string `koanf:"body" format:"template"`
-}
+// A Lane is a route.
+type Lane = lanerule.Rule
 
 // Has tells whether the process takes this role.
 func (c *Config) Has(role string) bool {

@@ -45,7 +45,7 @@ func (k *checker) link(key string, u Upstream) {
 
 // shape checks a lane's filter and templates.
 func (k *checker) shape(key string, lane Lane) {
-	_, err := lanerule.Rule(lane).Compile()
+	_, err := lane.Compile()
 	if invalid, ok := errors.AsType[*lanerule.FieldError](err); ok {
 		k.failf(join(key, invalid.Field), "%s", invalid.Err)
 	} else if err != nil {

@@ -68,7 +68,7 @@ func fieldComments(t *testing.T) map[string]string {
 	files, err := filepath.Glob("*.go")
 	must(t, err)
 	comments := map[string]string{}
-	for _, file := range files {
+	for _, file := range append(files, "../upstream/lanerule/rule.go") {
 		parsed, err := parser.ParseFile(token.NewFileSet(), file, nil, parser.ParseComments)
 		must(t, err)
 		for syntax := range ast.Preorder(parsed) {

@@ -21,6 +21,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanes"
 	mqttdriver "github.com/sluicemq/sluice/upstream/mqtt"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
@@ -132,7 +133,7 @@ func (b *bridge) reload(newSender bool, downlinks downlink.Settings) {
 	if newSender {
 		up.Sender = b.sender()
 	}
-	next.Upstreams, next.Downlinks = map[string]Upstream{"core": up}, downlinks
+	next.Upstreams, next.Downlinks = map[string]lanes.Upstream{"core": up}, downlinks
 	b.sidecar.Apply(next)
 }
 

@@ -14,6 +14,8 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/mqtttest"
+	"github.com/sluicemq/sluice/upstream/lanerule"
+	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/mqtt"
 )
 
@@ -105,8 +107,8 @@ func TestCommandWithAReadingsPropertiesIsDeliveredAndNotForwarded(t *testing.T) 
 		b, archive := c.newBridge(1, "cmd/#"), mqtttest.Start(t, network, mqtttest.Config{})
 		b.options.OmitMetadata = false
 		b.change = func(s *setup) {
-			s.Upstreams["archive"] = Upstream{Sender: sure(mqtt.New(mqtt.Options{URL: "mqtt://" + archive.Address(), Network: network}))}
-			s.Lanes = append(s.Lanes, LaneRule{Topics: []string{"commands"}, Upstream: "archive"})
+			s.Upstreams["archive"] = lanes.Upstream{Sender: sure(mqtt.New(mqtt.Options{URL: "mqtt://" + archive.Address(), Network: network}))}
+			s.Lanes = append(s.Lanes, lanerule.Rule{Topics: []string{"commands"}, Upstream: "archive"})
 		}
 		valve, flow := b.start().client("cmd/#"), c.client("level")
 		valve.publish(1, "level", "90")

@@ -194,7 +194,7 @@ func TestClonesSaySoUntilOneGetsItsOwnID(t *testing.T) {
 		b.link.set(true)
 		b.id = "its-own"
 		b.boot(t)
-		sure(a.sidecar.edge.Clones().(health.Dismisser).DismissProblems(""))
+		sure(a.sidecar.router.Edge.Clones().(health.Dismisser).DismissProblems(""))
 		time.Sleep(10 * time.Second)
 		wantHealthy(t, a.instance, b.instance)
 		if got := hub.bodies(); !slices.Equal(got, []string{"backlog"}) {

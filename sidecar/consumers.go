@@ -23,13 +23,13 @@ func (s *Sidecar) keepUnread(o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	downlinks := s.Settings().downlinks(s.edge.ID())
+	downlinks := s.Settings().downlinks(s.router.Edge.ID())
 	for topic := range s.engine.Topics().View().All() {
 		if len(storingIn(downlinks, topic)) > 0 {
 			s.waiting.Add(topic)
 		}
 	}
-	s.unclaimed, err = openUnclaimed(state.NewFileWithDir(o.FS, filepath.Join(o.Dir, unclaimedPath), o.Logger), s.spool, s.streams.Lost, o.Logger)
+	s.unclaimed, err = openUnclaimed(state.NewFileWithDir(o.FS, filepath.Join(o.Dir, unclaimedPath), o.Logger), s.spool, s.router.Streams.Lost, o.Logger)
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (s *Sidecar) keepUnread(o Options) (err error) {
 
 // isReadElsewhere is the engine's broker.Options.ReadElsewhere. Commands are kept by their own table.
 func (s *Sidecar) isReadElsewhere(topic string) bool {
-	_, read := s.topics.unrouted.read.Load(topic)
+	read := s.router.Unrouted.IsRead(topic)
 	return read || s.waiting.Has(topic)
 }
 
@@ -57,7 +57,7 @@ func (s *Sidecar) queueCount(topic string) int32 {
 
 // consumersOf is waiting.Options.Consumers. It is asked only after New has opened all parts.
 func (s *Sidecar) consumersOf(q *spool.Queue) waiting.Consumers {
-	c := waiting.Consumers{Groups: s.engine.GroupPositions(q), DroppedTo: s.streams.Floor(q)}
+	c := waiting.Consumers{Groups: s.engine.GroupPositions(q), DroppedTo: s.router.Streams.Floor(q)}
 	fed, hasFeed := s.commands.Feeds(q.Topic())
 	if !hasFeed && s.devices.mqtt != nil {
 		fed, hasFeed = s.devices.mqtt.BridgePositions()[q.Topic()]
@@ -68,8 +68,8 @@ func (s *Sidecar) consumersOf(q *spool.Queue) waiting.Consumers {
 	}
 	// What comes from a core's topics of commands is meant for this site, whichever route also takes it.
 	forThisSite := func(d downlink.Subscription) bool { return strings.HasPrefix(d.From, enroll.CommandTopic) }
-	if !slices.ContainsFunc(storingIn(s.Settings().downlinks(s.edge.ID()), q.Topic()), forThisSite) {
-		c.RoutedTo = s.lanes.Readers(q.Topic())
+	if !slices.ContainsFunc(storingIn(s.Settings().downlinks(s.router.Edge.ID()), q.Topic()), forThisSite) {
+		c.RoutedTo = s.router.Lanes.Readers(q.Topic())
 	}
 	return c
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/status"
 )
 
 func (i *instance) reports(code, subject string) bool {
@@ -46,7 +46,7 @@ func TestUnreadMessagesGoLastAndAreReported(t *testing.T) {
 		s.events("?group=late", "")
 		s.stop()
 		s = start(t, dir, nil, small)
-		if !s.reports("messages-missed", "g") || s.reports("messages-missed", "late") || s.sidecar.Status().Status != status.Degraded {
+		if !s.reports("messages-missed", "g") || s.reports("messages-missed", "late") || s.sidecar.Status().Status != storestatus.Degraded {
 			t.Errorf("after the deletion: %v", s.sidecar.Status().Problems)
 		}
 	})
@@ -59,7 +59,7 @@ func TestStatusShowsDeadLettersOfLocalGroups(t *testing.T) {
 		s.events("?group=g", "").want("poison")
 		s.request(protocol.ConsumerSendMsgBack, &protocol.ConsumerSendMsgBackRequest{Group: "g", DelayLevel: -1}, nil)
 		await(t, "the notice", func() bool { return s.reports("group-dead-letters", "g") })
-		if r := s.sidecar.Status(); r.Status != status.OK || r.Remaining().Total > 0 {
+		if r := s.sidecar.Status(); r.Status != storestatus.OK || r.Remaining().Total > 0 {
 			t.Errorf("the status is %s, and a drain waits for %+v", r.Status, r.Remaining())
 		}
 	})

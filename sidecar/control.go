@@ -10,7 +10,7 @@ import (
 // control socket only.
 func (s *Sidecar) Mount(mux *http.ServeMux) {
 	mountMonitor(mux, s.monitor)
-	s.mount(mux)
+	s.router.Mount(mux)
 }
 
 func mountMonitor(mux *http.ServeMux, m *status.Monitor) {

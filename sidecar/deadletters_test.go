@@ -27,7 +27,7 @@ func testRefusalIsForwardedAndItsReplayGoesToOneUpstream(t *testing.T) {
 	s.parked("picky", 2) // the message and its notice
 	easy.has(t, "refusals/0", 1)
 	picky.rejudge(nil)
-	sure(s.sidecar.letters.Replay(deadletters.Selection{}))
+	sure(s.sidecar.router.Letters.Replay(deadletters.Selection{}))
 	await(t, "the replay", func() bool { r := s.sidecar.Status(); return r.Drained() && r.DeadLetters.Messages == 0 })
 	for _, up := range []*script{easy, picky} {
 		if all := slices.Concat(up.of("orders/0"), up.of("refusals/0")); len(all) != 2 || all[0].body != "one" || !strings.Contains(all[1].body, "nothing pleases") {

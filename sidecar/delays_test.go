@@ -14,15 +14,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/rocketmq"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -116,10 +117,10 @@ func (i *instance) wantLocal(want ...string) {
 	}
 }
 
-func (i *instance) wantDelayed(want status.Delayed) {
+func (i *instance) wantDelayed(want routestatus.Delayed) {
 	i.t.Helper()
 	synctest.Wait()
-	if r := i.sidecar.Status(); r.Delayed != want || r.Status != status.OK || r.Drained() != (want.Upstream == 0) {
+	if r := i.sidecar.Status(); r.Delayed != want || r.Status != storestatus.OK || r.Drained() != (want.Upstream == 0) {
 		i.t.Fatalf("delayed %+v, want %+v; status %s %q, drained %t", r.Delayed, want, r.Status, r.Reason, r.Drained())
 	}
 }
@@ -157,10 +158,10 @@ func TestNoConsumerGetsADelayedMessageEarly(t *testing.T) {
 
 func testNoConsumerGetsItEarly(t *testing.T, send func(*instance), timer bool) {
 	up, dir := newScript(nil), t.TempDir()
-	sender, waiting := upstreamWith(timer, up), status.Delayed{Upstream: 1}
+	sender, waiting := upstreamWith(timer, up), routestatus.Delayed{Upstream: 1}
 	early, all := []string{"now"}, []string{"now", "later"}
 	if timer {
-		waiting = status.Delayed{Local: 1}
+		waiting = routestatus.Delayed{Local: 1}
 		early, all = []string{"later", "now"}, []string{"later", "now"}
 	}
 	s := start(t, dir, core(sender), oneQueue(50))
@@ -188,7 +189,7 @@ func testNoConsumerGetsItEarly(t *testing.T, send func(*instance), timer bool) {
 	}
 	time.Sleep(time.Second)
 	s.wantLocal("now", "later")
-	s.wantDelayed(status.Delayed{})
+	s.wantDelayed(routestatus.Delayed{})
 	if up.wantBodies(t, "orders/0", 1, all); len(up.of("orders/0")) != 2 {
 		t.Errorf("upstream has %v, want each message once", up.of("orders/0"))
 	}
@@ -302,7 +303,7 @@ func TestGapCountsALocalCopy(t *testing.T) {
 			t.Errorf("the message that is not forwarded: %s", text)
 		}
 		time.Sleep(5 * time.Minute)
-		if g := s.sidecar.streams.Gaps().Gaps; len(g) != 1 || g[0].From != 1 || g[0].Count != 2 {
+		if g := s.sidecar.router.Streams.Gaps().Gaps; len(g) != 1 || g[0].From != 1 || g[0].Count != 2 {
 			t.Errorf("gaps %+v, want one of the lost message and the copy", g)
 		}
 	})
@@ -326,7 +327,7 @@ func TestMalformedDelayIsRejected(t *testing.T) {
 		}
 		s.mustSendOrder("overdue", "TIMER_DELIVER_MS=1 TIMER_ENQUEUE_MS=1")
 		s.wantLocal("overdue")
-		s.wantDelayed(status.Delayed{})
+		s.wantDelayed(routestatus.Delayed{})
 	})
 }
 
@@ -407,7 +408,7 @@ func TestMessageTooLargeForACopyWaitsInTheSidecar(t *testing.T) {
 		up, body := newScript(nil), strings.Repeat("x", 40<<10)
 		s := start(t, t.TempDir(), core(withTimer{up}), func(s *setup) { s.Spool.SegmentBytes, s.Spool.MaxMessageBytes = 64<<10, 48<<10 })
 		s.mustSendOrder(body, "DELAY=1")
-		s.wantDelayed(status.Delayed{Upstream: 1})
+		s.wantDelayed(routestatus.Delayed{Upstream: 1})
 		up.has(t, "orders/0", 1)
 		s.wantLocal(body)
 	})
@@ -425,10 +426,10 @@ func TestBacklogWaitsForAnUpstreamThatLostItsTimer(t *testing.T) {
 		s = start(t, dir, core(withoutTimer{up}), oneQueue(50))
 		time.Sleep(time.Until(due) - time.Millisecond)
 		up.wantBodies(t, "orders/0", 1, []string{"now"})
-		s.wantDelayed(status.Delayed{Upstream: 1, Local: 1})
+		s.wantDelayed(routestatus.Delayed{Upstream: 1, Local: 1})
 		time.Sleep(time.Second)
 		up.wantBodies(t, "orders/0", 1, []string{"now", "later"})
-		s.wantDelayed(status.Delayed{})
+		s.wantDelayed(routestatus.Delayed{})
 		s.wantLocal("now", "later")
 	})
 }
@@ -454,7 +455,7 @@ func TestDeletedTopicLeavesGapsOnlyForItsReaders(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			got := ""
-			for _, g := range s.sidecar.streams.Gaps().Gaps {
+			for _, g := range s.sidecar.router.Streams.Gaps().Gaps {
 				got += fmt.Sprintf("%d %s %s;", g.Count, g.Cause, g.Group)
 			}
 			if got != c.want {
@@ -477,7 +478,7 @@ func TestWaitingMessageDoesNotEnterANewTopicOfTheSameName(t *testing.T) {
 			s.mustSendOrder("new", "DELAY=3")
 			time.Sleep(time.Minute)
 			s.wantLocal("new")
-			if gaps := s.sidecar.streams.Gaps().Gaps; len(gaps) != lost {
+			if gaps := s.sidecar.router.Streams.Gaps().Gaps; len(gaps) != lost {
 				t.Errorf("upstream timer %t: gaps %+v, want %d", timer, gaps, lost)
 			}
 		})
@@ -516,7 +517,7 @@ func TestWaitingMessagesOutliveTheirLogFiles(t *testing.T) {
 			}
 			time.Sleep(441 * time.Second)
 			s.events("?from=first", "").want("later")
-			s.wantDelayed(status.Delayed{})
+			s.wantDelayed(routestatus.Delayed{})
 			if got := up.of("orders/0"); len(got) != 1 || (got[0].props["SLUICE_NOT_BEFORE"] != "") != timer { // a sender converts the mark
 				t.Errorf("upstream timer %t: it has %v", timer, got)
 			}

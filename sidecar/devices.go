@@ -89,10 +89,11 @@ func openMQTT(s *Sidecar, o *Options, sp *spool.Spool, in *ingest.Door) (_ devic
 	m := o.MQTT
 	m.Ingest, m.Topics, m.Sockets, m.Dir, m.Budget, m.Logger = in, s.ingest, o.Sockets, filepath.Join(o.Dir, "config"), o.Budget, o.Logger
 	m.FS, m.Suspended, m.Skipped, m.Absent, m.Log = cmp.Or(m.FS, o.FS), sp.Suspended, in.Skipped, in, s.mqttLog(sp)
-	m.Listener, m.Commands, m.Settings = s.devices.mqttPort, s.commands, o.settings().mqtt(s.edge.ID())
-	m.Expiry, m.Reply, m.Age, m.Readable = s.expiry, in.Reply, s.certainAge, in.HasReadRight
+	m.Listener, m.Commands, m.Settings = s.devices.mqttPort, s.commands, o.settings().mqtt(s.router.Edge.ID())
+	m.Expiry, m.Reply, m.Readable = s.expiry, in.Reply, in.HasReadRight
+	m.Age = func(logOffset int64) time.Duration { return s.router.Streams.Age(logOffset).Certain }
 	m.Confirm = func(ctx context.Context, topic string, at ingest.Stored) bool {
-		return s.streams.Confirm(ctx, sp.Queue(topic, at.QueueID), at.QueueOffset, at.QueueOffset+1, time.Now().Add(confirmWithin))
+		return s.router.Streams.Confirm(ctx, sp.Queue(topic, at.QueueID), at.QueueOffset, at.QueueOffset+1, time.Now().Add(confirmWithin))
 	}
 	s.devices.mqtt, err = mqtt.New(m)
 	return s.devices.mqtt, err
@@ -101,7 +102,7 @@ func openMQTT(s *Sidecar, o *Options, sp *spool.Spool, in *ingest.Door) (_ devic
 func openSyslog(s *Sidecar, o *Options, _ *spool.Spool, in *ingest.Door) (_ deviceDoor, err error) {
 	l := o.Syslog
 	l.Ingest, l.Sockets, l.Logger = in, o.Sockets, o.Logger
-	l.Buffering = func(buffering bool) { s.streams.SetBuffering("syslog", l.Topic, buffering) }
+	l.Buffering = func(buffering bool) { s.router.Streams.SetBuffering("syslog", l.Topic, buffering) }
 	s.devices.syslog, err = syslog.New(l)
 	return s.devices.syslog, err
 }
@@ -114,7 +115,7 @@ func openTail(_ *Sidecar, o *Options, sp *spool.Spool, in *ingest.Door) (deviceD
 
 // mqttLog lets the MQTT session store look for QoS 2 messages in the spool.
 func (s *Sidecar) mqttLog(sp *spool.Spool) mqttstate.Log {
-	return mqttstate.SpoolLog(sp, func(topic string) bool { return s.streams.Of(topic).Policy().Ack == protocol.LevelUpstream })
+	return mqttstate.SpoolLog(sp, func(topic string) bool { return s.router.Streams.Policy(topic).Ack == protocol.LevelUpstream })
 }
 
 func (d *devices) run(ctx context.Context) error {

@@ -103,11 +103,11 @@ func (o *Options) farewell() time.Duration {
 
 func (s *Sidecar) openIngest(o Options, sp *spool.Spool, queues *queueCounts) (err error) {
 	s.ingest, err = ingest.New(ingest.Options{
-		Epoch: s.edge.Epoch(), Gaps: s.streams, Screen: s.screen(), Reply: s.reply, Logger: o.Logger,
+		Epoch: s.router.Edge.Epoch(), Gaps: s.router.Streams, Screen: s.screen(), Reply: s.reply, Logger: o.Logger,
 		Engine: s.engine, Spool: sp, Access: o.Access, Settings: o.Ingest, Visible: s.engine.Visible(nil),
-		OrderingKey:  func(topic string) string { return s.streams.Of(topic).Policy().OrderingKey },
+		OrderingKey:  func(topic string) string { return s.router.Streams.Policy(topic).OrderingKey },
 		Queues:       func(topic string) int { return queues.settled(s.engine.Topics(), topic) },
-		AssignQueues: queues.keys.Assign, OnRead: s.topics.unrouted.noteReader,
+		AssignQueues: queues.keys.Assign, OnRead: s.router.Unrouted.NoteReader,
 	})
 	if err == nil && len(s.listeners.rocket) > 0 {
 		s.ingest.Door(rocketName) // shown before anybody has come

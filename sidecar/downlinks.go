@@ -18,16 +18,15 @@ import (
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
-	s.checkpoints, err = checkpoints.Open(state.NewFileWithDir(o.FS, filepath.Join(o.Dir, checkpoints.Path), o.Logger), s.streams)
+	s.checkpoints, err = checkpoints.Open(state.NewFileWithDir(o.FS, filepath.Join(o.Dir, checkpoints.Path), o.Logger), s.router.Streams)
 	if err != nil {
 		return err
 	}
 	for name := range o.Upstreams {
-		s.checkpoints.FormerEdges = (*forward.Ledger)(s.edge.Ledger(name)).Edges()[1:] // the same for all
+		s.checkpoints.FormerEdges = s.router.Edge.Ledger(name).Edges()[1:] // the same for all
 	}
 	var retained downlink.Retained
 	if o.MQTT.Listen != "" {
@@ -35,7 +34,7 @@ func (s *Sidecar) openDownlinks(o Options, sp *spool.Spool) (err error) {
 	}
 	s.downlinks, err = downlink.New(downlink.Options{
 		Retained: retained,
-		Settings: o.settings().downlinks(s.edge.ID()), Edge: s.edge.ID(), Flush: barrier(sp), Logger: o.Logger,
+		Settings: o.settings().downlinks(s.router.Edge.ID()), Edge: s.router.Edge.ID(), Flush: barrier(sp), Logger: o.Logger,
 		Dir: filepath.Join(o.Dir, "downlinks"), MaxMessage: o.MaxMessage, Checkpoints: s.checkpoints, Expiry: s.expiry, Commands: s.commands,
 		Position: func(cursor landing.ID) (int64, int64, bool) { return s.ingest.Door(ingest.Downlink).Position(cursor) },
 		Put: func(ctx context.Context, topic string, messages []ingest.Message) error {
@@ -70,8 +69,8 @@ func (s *Sidecar) openCommands(o Options) (err error) {
 // newExpiry returns the rule for the stored commands. It is asked only after New has opened all parts.
 func (s *Sidecar) newExpiry() *expiry.Judge {
 	return &expiry.Judge{
-		Clock: s.spool.Clock(), Residence: s.streams.Residence,
-		StreamTTL: func(topic string) time.Duration { return s.streams.Of(topic).Policy().TTL },
+		Clock: s.spool.Clock(), Residence: s.router.Streams.Residence,
+		StreamTTL: func(topic string) time.Duration { return s.router.Streams.Policy(topic).TTL },
 		Count:     func(upstream, topic string) { s.downlinks.CountExpired(upstream, topic) },
 	}
 }
@@ -114,15 +113,4 @@ func (s Settings) mqtt(edge string) mqtt.Settings {
 		}
 	}
 	return complete
-}
-
-// routedCommands is the lanes.Commands of a sidecar. A stream's own limits are the concern of its table.
-type routedCommands struct{ judge *expiry.Judge }
-
-func (c routedCommands) Expired(m *message.Message) bool {
-	return c.judge.Expired(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties))
-}
-
-func (c routedCommands) Withholds(m *message.Message) bool {
-	return c.judge.Withholds(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties))
 }

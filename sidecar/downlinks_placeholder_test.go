@@ -8,6 +8,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 func TestDownlinkHasTheEdgeIDAtTheStartAndAfterAReload(t *testing.T) {
@@ -32,13 +33,13 @@ func TestDownlinkHasTheEdgeIDAtTheStartAndAfterAReload(t *testing.T) {
 }
 
 func TestExpandedDownlinkHasTheGroupThatACoreAllowsAndALocalTopic(t *testing.T) {
-	s := Settings{Lanes: []LaneRule{{}}, Downlinks: downlink.Settings{"d": {From: "c-{edge}", Tags: "all || {edge}", Group: "sluice-{edge}-g"}}}
+	s := Settings{Lanes: []lanerule.Rule{{}}, Downlinks: downlink.Settings{"d": {From: "c-{edge}", Tags: "all || {edge}", Group: "sluice-{edge}-g"}}}
 	for _, edge := range []string{"shop-7", "shop.example.com"} {
 		if d := s.downlinks(edge)["d"]; d.Tags != "all || "+edge || d.Group != identity.DownlinkGroup(edge, "g") {
 			t.Errorf("edge %s has %+v", edge, d)
 		}
 	}
-	if !s.local("c-shop-7", "shop-7") {
+	if !s.isFetched("c-shop-7", "shop-7") {
 		t.Error("the topic of a downlink counts as one that should be forwarded")
 	}
 }

@@ -160,7 +160,7 @@ func TestDeletedCommandsAreAGapUntilDismissed(t *testing.T) {
 				s := q.startSubscribed(t, dir)
 				s.wantCommands("kept")
 				s.wantGap(c.text)
-				if gaps := s.sidecar.streams.Gaps().Gaps; len(gaps) != 1 || gaps[0].Count != c.count || gaps[0].Cause != "source-deleted" {
+				if gaps := s.sidecar.router.Streams.Gaps().Gaps; len(gaps) != 1 || gaps[0].Count != c.count || gaps[0].Cause != "source-deleted" {
 					t.Errorf("gap records: %+v", gaps)
 				}
 				if c.tags != "" {

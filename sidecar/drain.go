@@ -21,7 +21,7 @@ const (
 // clear the rest, it returns the number of undelivered messages and an error that names their kinds. It retries a
 // refused message until ctx ends, because the server may recover, and then names it.
 func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
-	defer s.lanes.SuspendLinger()()
+	defer s.router.Lanes.SuspendLinger()()
 	var retried time.Time
 	var left undelivered.Summary
 	for !s.stopping.Load() {
@@ -30,7 +30,7 @@ func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 			return left.Total, left.Err()
 		}
 		if time.Since(retried) >= drainRetry {
-			s.lanes.RetryNow()
+			s.router.Lanes.RetryNow()
 			retried = time.Now()
 		}
 		if !wake.Sleep(ctx, max(drainPoll, drainIdle*time.Since(began))) {
@@ -44,6 +44,6 @@ func (s *Sidecar) Drain(ctx context.Context) (backlog int64, err error) {
 }
 
 // RetryNow ends the back-off of every upstream, also that after rejected logins.
-func (s *Sidecar) RetryNow() { s.lanes.RetryNow() }
+func (s *Sidecar) RetryNow() { s.router.Lanes.RetryNow() }
 
 func (s *Sidecar) undelivered() undelivered.Summary { return s.monitor.Snapshot().Remaining() }

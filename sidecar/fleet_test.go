@@ -100,7 +100,7 @@ func noise(size int) string {
 
 var noiseSource = rand.New(rand.NewPCG(1, 2))
 
-func (i *instance) usedToday() int64 { return i.sidecar.lanes.Status().Upstreams[0].UsedToday }
+func (i *instance) usedToday() int64 { return i.sidecar.router.Lanes.Status().Upstreams[0].UsedToday }
 
 func (c *cluster) caller() fleet.Caller {
 	reader := newClient(c.t, c.namesrv)
@@ -223,7 +223,7 @@ func TestTheCoreSeesALoss(t *testing.T) {
 		edge, _ := startReporting(t, core.namesrv, "plant7", lanes.Profile{})
 		edge.must("orders", "kept")
 		for _, cause := range []streams.Cause{streams.Superseded, streams.Damaged} {
-			if err := edge.sidecar.streams.Lost(t.Context(), streams.Gap{Topic: "orders", To: 1, Count: 1, Cause: cause, Upstream: "core"}); err != nil {
+			if err := edge.sidecar.router.Streams.Lost(t.Context(), streams.Gap{Topic: "orders", To: 1, Count: 1, Cause: cause, Upstream: "core"}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(2 * time.Minute)
@@ -376,7 +376,7 @@ func TestOtherBrokersGetNoReportsOrFew(t *testing.T) {
 			addr := serveForeignCluster(t, tt.language)
 			edge, link := startReporting(t, addr, "plant7", lanes.Profile{})
 			time.Sleep(20 * time.Minute)
-			status := edge.sidecar.lanes.Status().Upstreams[0]
+			status := edge.sidecar.router.Lanes.Status().Upstreams[0]
 			if n := link.reports.Load(); n < tt.least || n > tt.most || status.State != lanes.Online || status.Failures != 0 {
 				t.Errorf("language %v: %d reports; upstream %+v", tt.language, n, status)
 			}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/sidecar/downlink"
+	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanerule"
 )
@@ -18,13 +19,13 @@ const maxDenialChecks = 32
 // Foresee finds the harm of new streams and lanes that a health window would miss. It says how they would drop
 // messages, a line each, and returns an error if the edge's core denies a topic that they newly lead to.
 func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, err error) {
-	for _, e := range s.streams.Effects(next.Streams) {
+	for _, e := range s.router.Streams.Effects(next.Streams) {
 		if e.Loses {
 			losses = append(losses, e.String())
 		}
 	}
 	now, subjects := s.Settings(), map[string]bool{}
-	for _, l := range s.lanes.Status().Lanes {
+	for _, l := range s.router.Lanes.Status().Lanes {
 		subjects[l.Topic] = true
 	}
 	// A pattern stands for the topics that have had no message yet.
@@ -40,7 +41,7 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 		}
 		for _, upstream := range slices.Sorted(maps.Keys(now.Upstreams)) {
 			loss := now.routeLoss(next, upstream, topic)
-			if loss != "" && !next.fetches(upstream, topic, s.edge.ID()) {
+			if loss != "" && !next.fetches(upstream, topic, s.router.Edge.ID()) {
 				losses = append(losses, loss)
 			}
 		}
@@ -54,7 +55,7 @@ func (s *Sidecar) Foresee(ctx context.Context, next Settings) (losses []string, 
 // routeLoss says how the next settings would keep a topic from an upstream that gets it now, or returns "".
 func (s Settings) routeLoss(next Settings, upstream, topic string) string {
 	was, routed := s.LaneRule(upstream, topic)
-	replaces := func(r LaneRule) bool {
+	replaces := func(r lanerule.Rule) bool {
 		_, had := s.LaneRule(r.Upstream, topic)
 		return r.Matches(topic) && !had && (r.Filter == "" || r.Filter == was.Filter)
 	}
@@ -72,18 +73,18 @@ func (s Settings) routeLoss(next Settings, upstream, topic string) string {
 func (s Settings) fetches(upstream, topic, edge string) bool {
 	s.Downlinks = maps.Clone(s.Downlinks)
 	maps.DeleteFunc(s.Downlinks, func(_ string, d downlink.Subscription) bool { return d.Upstream != upstream })
-	return s.local(topic, edge)
+	return s.isFetched(topic, edge) || len(s.Lanes) == 0 || topic == s.DeadLetters.NoticeTopic
 }
 
 // checkRights asks before a message does, because a topic may have none for days.
 func (s *Sidecar) checkRights(ctx context.Context, next Settings, topics []string) error {
-	ctx, cancel := context.WithTimeout(ctx, probeWithin)
+	ctx, cancel := context.WithTimeout(ctx, upstream.ProbeTimeout)
 	defer cancel()
 	now, checks := s.Settings(), 0
-	for upstream, features := range *s.features.Load() {
+	for upstream, features := range s.router.Features() {
 		for _, topic := range topics {
 			name := next.nameAt(upstream, topic)
-			if features.Denial == nil || name == "" || name == now.nameAt(upstream, topic) || checks == maxDenialChecks || next.fetches(upstream, topic, s.edge.ID()) {
+			if features.Denial == nil || name == "" || name == now.nameAt(upstream, topic) || checks == maxDenialChecks || next.fetches(upstream, topic, s.router.Edge.ID()) {
 				continue
 			}
 			checks++
@@ -98,7 +99,7 @@ func (s *Sidecar) checkRights(ctx context.Context, next Settings, topics []strin
 // nameAt returns the name of a topic at an upstream, or "" if no lane leads it there.
 func (s Settings) nameAt(upstream, topic string) string {
 	rule, found := s.LaneRule(upstream, topic)
-	compiled, err := lanerule.Rule(rule).Compile()
+	compiled, err := rule.Compile()
 	if !found || err != nil {
 		return ""
 	}

@@ -27,6 +27,8 @@ import (
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -94,16 +96,16 @@ func start(t testing.TB, dir string, ups map[string]forward.Sender, change func(
 	s := setup{
 		Options: Options{
 			Dir: dir, RocketMQ: RocketMQDoor{Listen: "127.0.0.1:0"}, HTTP: HTTPDoor{Listen: "127.0.0.1:0"},
-			Sockets: sockets.SetOn(network), Upstreams: map[string]Upstream{}, Logger: slog.New(slog.DiscardHandler),
+			Sockets: sockets.SetOn(network), Upstreams: map[string]lanes.Upstream{}, Logger: slog.New(slog.DiscardHandler),
 		},
 		Spool: spool.Options{Dir: dir, SegmentBytes: 1 << 20, MaxMessageBytes: 256 << 10, KeepUnread: true},
 	}
 	for name, sender := range ups {
-		s.Upstreams[name] = Upstream{
+		s.Upstreams[name] = lanes.Upstream{
 			Name: name, Sender: sender, Limit: spool.Limit{Messages: 100, Bytes: 1 << 20},
 			Backoff: forward.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond, Random: func() float64 { return 0.5 }},
 		}
-		s.Lanes = append(s.Lanes, LaneRule{Topics: []string{"*"}, Upstream: name})
+		s.Lanes = append(s.Lanes, lanerule.Rule{Topics: []string{"*"}, Upstream: name})
 	}
 	if change != nil {
 		change(&s)
@@ -260,11 +262,11 @@ func (i *instance) parked(upstream string, n int) (all []deadletters.Contents) {
 	i.t.Helper()
 	var letters []deadletters.Letter
 	await(i.t, "parked messages", func() bool {
-		letters, _ = i.sidecar.letters.List(deadletters.Selection{Upstream: upstream})
+		letters, _ = i.sidecar.router.Letters.List(deadletters.Selection{Upstream: upstream})
 		return len(letters) >= n
 	})
 	for _, l := range letters {
-		contents, err := i.sidecar.letters.Show(l.ID)
+		contents, err := i.sidecar.router.Letters.Show(l.ID)
 		if err != nil {
 			i.t.Fatal(err)
 		}

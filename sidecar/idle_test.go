@@ -172,7 +172,9 @@ func (i *instance) wantCommandWithin(t *testing.T, namesrv string, limit time.Du
 	}
 }
 
-func (i *instance) upstreamState() lanes.State { return i.sidecar.lanes.Status().Upstreams[0].State }
+func (i *instance) upstreamState() lanes.State {
+	return i.sidecar.router.Lanes.Status().Upstreams[0].State
+}
 
 // A spool's maintenance makes virtual time expensive, so whole nodes run only for the first idle minutes.
 func TestAnIdleSidecarSendsOnlyReportsAndGetsPingsOnlyForADownlink(t *testing.T) {
@@ -195,14 +197,14 @@ func TestAnIdleSidecarSendsOnlyReportsAndGetsPingsOnlyForADownlink(t *testing.T)
 		wantDay := func(least, most int64) {
 			t.Helper()
 			if n := link.during(6*time.Minute) * 240; n < least || n > most || edge.upstreamState() != lanes.Online {
-				t.Errorf("%d bytes a day; status %+v", n, edge.sidecar.lanes.Status().Upstreams)
+				t.Errorf("%d bytes a day; status %+v", n, edge.sidecar.router.Lanes.Status().Upstreams)
 			}
 		}
 		reload := func(downlinks downlink.Settings, budget int64) {
 			next := edge.sidecar.Settings()
 			u := next.Upstreams["core"]
 			u.Profiles = map[string]lanes.Profile{lanes.DefaultProfile: {DailyBudget: budget}}
-			next.Downlinks, next.Upstreams = downlinks, map[string]Upstream{"core": u}
+			next.Downlinks, next.Upstreams = downlinks, map[string]lanes.Upstream{"core": u}
 			edge.sidecar.Apply(next)
 			time.Sleep(3 * time.Minute)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 func down(int, string, []message.Message) verdict {
@@ -201,18 +202,18 @@ func testReloadedLanesTakeOverWhereTheOldOnesStopped(t *testing.T) {
 	first, second := newScript(nil), newScript(nil)
 	s := start(t, t.TempDir(), map[string]forward.Sender{"first": first, "second": second}, func(o *setup) {
 		oneQueue(5)(o)
-		o.Lanes = []LaneRule{{Topics: []string{"plant-*"}, Upstream: "first"}}
+		o.Lanes = []lanerule.Rule{{Topics: []string{"plant-*"}, Upstream: "first"}}
 	})
 	s.mustLines("plant-a", "", numbered("a", 10)...)
 	s.mustLines("office", "", numbered("o", 3)...)
 	first.has(t, "plant-a/0", 10)
-	if err := reloadLanes(s.sidecar, []LaneRule{{Topics: []string{"*"}, Upstream: "nowhere"}}); err == nil || !strings.Contains(err.Error(), "nowhere") {
+	if err := reloadLanes(s.sidecar, []lanerule.Rule{{Topics: []string{"*"}, Upstream: "nowhere"}}); err == nil || !strings.Contains(err.Error(), "nowhere") {
 		t.Errorf("rules with an unknown upstream are refused with %v", err)
 	}
 	s.mustLines("plant-b", "", numbered("b", 2)...)
 	first.has(t, "plant-b/0", 2) // the refused rules left the old ones in force
 
-	err := reloadLanes(s.sidecar, []LaneRule{
+	err := reloadLanes(s.sidecar, []lanerule.Rule{
 		{Topics: []string{"plant-a", "plant-b"}, Upstream: "first"}, {Topics: []string{"office", "plant-*"}, Upstream: "second"},
 	})
 	if err != nil {
@@ -231,7 +232,7 @@ func testReloadedLanesTakeOverWhereTheOldOnesStopped(t *testing.T) {
 	}
 }
 
-func reloadLanes(s *Sidecar, rules []LaneRule) error {
+func reloadLanes(s *Sidecar, rules []lanerule.Rule) error {
 	next := s.Settings()
 	next.Lanes = rules
 	_, err := s.Check(next)

@@ -2,12 +2,11 @@ package sidecar
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/edge"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
@@ -37,8 +36,8 @@ func TestForwardedMessagesArriveInTheQueueOfTheirPriority(t *testing.T) {
 				t.Errorf("queue %d has %q, want %q", id, got, want)
 			}
 		}
-		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/reconcile", strings.NewReader(`{"topic":"jobs"}`))
-		if c := sure(s.sidecar.reconcile(request)).(Reconciliation).Queues[0]; len(c.Counts) != 1 || c.Counts[edge.Equal] != 5 {
+		request := upstream.ReconcileRequest{Topic: "jobs"}
+		if c := sure(s.sidecar.router.Reconcile(t.Context(), request)).Queues[0]; len(c.Counts) != 1 || c.Counts[edge.Equal] != 5 {
 			t.Errorf("%+v, want 5 equal messages", c)
 		}
 	})

@@ -12,9 +12,9 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/rocketmq"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -164,7 +164,7 @@ func TestUnforwardableMessagesAreRejected(t *testing.T) {
 // gapSummary returns the sums of the gap records by topic and cause.
 func (i *instance) gapSummary() string {
 	sums := map[string]int64{}
-	for _, g := range i.sidecar.streams.Gaps().Gaps {
+	for _, g := range i.sidecar.router.Streams.Gaps().Gaps {
 		sums[g.Topic+" "+string(g.Cause)] += g.Count
 	}
 	return fmt.Sprint(sums)
@@ -228,7 +228,7 @@ func TestDeletedTopicFreesItsDelayedQuotaAtOnce(t *testing.T) {
 		s = start(t, dir, core(up), policy)
 		for _, wait := range []time.Duration{time.Second, 120 * time.Second} { // before and after the old ones are due
 			time.Sleep(wait)
-			if got := s.sidecar.Status().Delayed; got != (status.Delayed{Upstream: 1}) {
+			if got := s.sidecar.Status().Delayed; got != (routestatus.Delayed{Upstream: 1}) {
 				t.Errorf("delayed: %+v", got)
 			}
 		}

@@ -7,13 +7,14 @@ import (
 
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 func TestStatusWaitsForDispatchAndProbesDoNot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := start(t, t.TempDir(), map[string]forward.Sender{"core": newScript(offline)}, func(s *setup) {
 			s.DefaultQueues = 1
-			s.Lanes = []LaneRule{{Topics: []string{"orders"}, Upstream: "core"}}
+			s.Lanes = []lanerule.Rule{{Topics: []string{"orders"}, Upstream: "core"}}
 		})
 		s.must("orders", "first")
 		synctest.Wait()

@@ -1,13 +1,12 @@
 package sidecar
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/edge"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -26,13 +25,13 @@ func TestReconcileKnowsDroppedDeadLettersAfterARename(t *testing.T) {
 		s.mustLines("orders", "", "a", strings.Repeat("x", 100<<10), "b")
 		s.drained("core", "orders")
 		s.parked("core", 1)
-		sure(s.sidecar.letters.Drop(t.Context(), deadletters.Selection{}))
+		sure(s.sidecar.router.Letters.Drop(t.Context(), deadletters.Selection{}))
 		s.stop()
 
 		s = startAs("renamed")
 		s.drained("renamed", "orders")
-		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/reconcile", strings.NewReader(`{"topic":"orders"}`))
-		queues := sure(s.sidecar.reconcile(request)).(Reconciliation).Queues
+		request := upstream.ReconcileRequest{Topic: "orders"}
+		queues := sure(s.sidecar.router.Reconcile(t.Context(), request)).Queues
 		if len(queues) != 1 || queues[0].Counts[edge.Dropped] != 1 {
 			t.Errorf("%+v, want one dropped message", queues)
 		}
@@ -51,11 +50,11 @@ func TestReconcileAfterAReplayOfMessagesThatHadOvertaken(t *testing.T) {
 		if got := core.bodiesOf("t"); len(got) != 301 || got[300] == "live" {
 			t.Fatalf("nothing has overtaken among %d messages", len(got))
 		}
-		sure(s.sidecar.lanes.Replay("core", "", time.Time{}))
+		sure(s.sidecar.router.Lanes.Replay("core", "", time.Time{}))
 		time.Sleep(time.Minute)
 		s.drained("core", "t")
-		request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/reconcile", strings.NewReader(`{"topic":"t"}`))
-		c := sure(s.sidecar.reconcile(request)).(Reconciliation).Queues[0]
+		request := upstream.ReconcileRequest{Topic: "t"}
+		c := sure(s.sidecar.router.Reconcile(t.Context(), request)).Queues[0]
 		if len(c.Counts) != 1 || c.Counts[edge.Equal] != 301 || c.There != 301 {
 			t.Errorf("%+v, want 301 equal messages", c)
 		}

@@ -79,8 +79,8 @@ func (i *instance) relay(path, contentType, body string) {
 }
 
 func (i *instance) letterBodies() (all string) {
-	for _, l := range sure(i.sidecar.letters.List(deadletters.Selection{})) {
-		all += string(sure(i.sidecar.letters.Show(l.ID)).Body)
+	for _, l := range sure(i.sidecar.router.Letters.List(deadletters.Selection{})) {
+		all += string(sure(i.sidecar.router.Letters.Show(l.ID)).Body)
 	}
 	return all
 }
@@ -170,8 +170,8 @@ func TestBadRecordsNeitherRepeatNorStopGoodOnes(t *testing.T) {
 					server.wantOnce(t, 2*requests)
 					report, kept := edge.sidecar.Status(), edge.letterBodies()
 					complete := strings.Count(kept, "bad") == requests-1
-					if report.Backlog > 0 || complete != (places > requests) || complete != (len(edge.sidecar.streams.Gaps().Gaps) == 0) {
-						t.Errorf("%d wait, the gaps are %+v, and the letters have %s", report.Backlog, edge.sidecar.streams.Gaps(), kept)
+					if report.Backlog > 0 || complete != (places > requests) || complete != (len(edge.sidecar.router.Streams.Gaps().Gaps) == 0) {
+						t.Errorf("%d wait, the gaps are %+v, and the letters have %s", report.Backlog, edge.sidecar.router.Streams.Gaps(), kept)
 					}
 					if strings.Contains(kept, "#") == api.namesRecords || len(report.Upstreams[0].Sender.Ranges) > 0 {
 						t.Errorf("the ranges are %+v, and the letters have %s", report.Upstreams[0].Sender.Ranges, kept)
@@ -197,9 +197,9 @@ func TestLokiThatRefusesEverythingDestroysNoBacklog(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		server.setBroken(false)
-		sure(edge.sidecar.letters.Replay(deadletters.Selection{}))
+		sure(edge.sidecar.router.Letters.Replay(deadletters.Selection{}))
 		time.Sleep(2 * time.Minute)
-		sure(edge.sidecar.letters.Replay(deadletters.Selection{}))
+		sure(edge.sidecar.router.Letters.Replay(deadletters.Selection{}))
 		time.Sleep(time.Minute)
 		server.wantOnce(t, 2*requests)
 	})
@@ -344,7 +344,7 @@ func TestManySeriesCostFewRequestsInAnOutage(t *testing.T) {
 				t.Errorf("after a changed password, the status blames %+v", named)
 			}
 			server.setBroken(false)
-			sure(edge.sidecar.lanes.Drain(t.Context(), "up"))
+			sure(edge.sidecar.router.Lanes.Drain(t.Context(), "up"))
 			server.wantOnce(t, 200)
 		})
 	}
@@ -364,7 +364,7 @@ func TestLeftoverOfABatchIsNotTemplatedAgain(t *testing.T) {
 		edge.post("/v1/topics/hooks/messages?split=lines&ordering_key=k", "text/plain", "1\nbad\n3\n")
 		time.Sleep(time.Second)
 		server.setBroken(false)
-		letters := sure(edge.sidecar.letters.Replay(deadletters.Selection{}))
+		letters := sure(edge.sidecar.router.Letters.Replay(deadletters.Selection{}))
 		time.Sleep(time.Second)
 		server.setBroken(false) // its lock orders the read
 		if len(letters) != 1 || last != "t v=1\nt v=bad\nt v=3\n" || edge.letterBodies() != "" {

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
@@ -63,7 +63,7 @@ func (i *instance) forward(upstream, topic, words string) {
 	i.drained(upstream, topic)
 }
 
-func (i *instance) wantHealth(want status.Verdict) {
+func (i *instance) wantHealth(want storestatus.Verdict) {
 	i.t.Helper()
 	synctest.Wait() // for the first contact with the upstream
 	if r := i.sidecar.Status(); r.Status != want {
@@ -92,7 +92,7 @@ func TestARestoredBrokerGetsWhatItLostEvenWithoutTraffic(t *testing.T) {
 		core.wantBodies("busy", "a b c d")
 		core.wantBodies("idle", "a b c")
 		core.wantBodies("young", "a b")
-		s.wantHealth(status.OK)
+		s.wantHealth(storestatus.OK)
 	})
 }
 
@@ -108,20 +108,20 @@ func TestALossBeyondTheSpoolIsAProblemUntilItIsDismissed(t *testing.T) {
 		restore()
 		s.forward("core", "t", "e")
 		core.wantBodies("t", "a d e")
-		gaps := s.sidecar.streams.Gaps().Gaps
+		gaps := s.sidecar.router.Streams.Gaps().Gaps
 		if len(gaps) != 1 || gaps[0].Cause != streams.UpstreamLost || gaps[0].From != 1 || gaps[0].To != 3 {
 			t.Errorf("gaps %+v", gaps)
 		}
 		s.stop()
 		s = start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
-		s.wantHealth(status.Degraded)
-		if n, err := s.sidecar.lanes.DismissProblems("other"); n != 0 || err != nil {
+		s.wantHealth(storestatus.Degraded)
+		if n, err := s.sidecar.router.Lanes.DismissProblems("other"); n != 0 || err != nil {
 			t.Errorf("dismissed %d of another upstream: %v", n, err)
 		}
-		if n, err := s.sidecar.lanes.DismissProblems("core"); n != 1 || err != nil {
+		if n, err := s.sidecar.router.Lanes.DismissProblems("core"); n != 1 || err != nil {
 			t.Errorf("dismissed %d: %v", n, err)
 		}
-		s.wantHealth(status.OK)
+		s.wantHealth(storestatus.OK)
 	})
 }
 
@@ -159,7 +159,7 @@ func TestLostMessagesThatHadOvertakenAreSentAgain(t *testing.T) {
 				t.Fatalf("%s is missing", body)
 			}
 		}
-		s.wantHealth(status.OK)
+		s.wantHealth(storestatus.OK)
 	})
 }
 
@@ -172,13 +172,13 @@ func TestReplaySendsAgainFromATimeAndReportsIt(t *testing.T) {
 		time.Sleep(time.Hour)
 		s.forward("core", "t", "c d")
 		s.forward("core", "other", "x")
-		if n, err := s.sidecar.lanes.Replay("core", "t*", time.Now().Add(-time.Minute)); n != 2 || err != nil {
+		if n, err := s.sidecar.router.Lanes.Replay("core", "t*", time.Now().Add(-time.Minute)); n != 2 || err != nil {
 			t.Fatalf("replayed %d: %v", n, err)
 		}
 		s.forward("core", "t", "e")
 		core.wantBodies("t", "a b c d c d e")
 		core.wantBodies("other", "x")
-		ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges
+		ranges := s.sidecar.router.Lanes.Status().Upstreams[0].Sender.Ranges
 		if len(ranges) != 1 || ranges[0].Cause != forward.CauseReplay || ranges[0].From != 2 || ranges[0].To != 4 {
 			t.Errorf("ranges %+v", ranges)
 		}
@@ -194,12 +194,12 @@ func TestMovingToAnotherClusterIsNoLoss(t *testing.T) {
 		settings := s.sidecar.Settings()
 		u := settings.Upstreams["core"]
 		u.Sender = next.newSender()
-		settings.Upstreams = map[string]Upstream{"core": u}
+		settings.Upstreams = map[string]lanes.Upstream{"core": u}
 		s.sidecar.Apply(settings)
 		time.Sleep(time.Minute)
 		s.forward("core", "t", "c")
 		next.wantBodies("t", "c")
-		s.wantHealth(status.OK)
+		s.wantHealth(storestatus.OK)
 	})
 }
 
@@ -250,7 +250,7 @@ func TestALossIsFoundAfterACrashOfTheSidecarButFilteredMessagesAreNone(t *testin
 		time.Sleep(time.Minute)
 		core.wantBodies("lost", "a b c")
 		core.wantBodies("filtered", "a")
-		ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges
+		ranges := s.sidecar.router.Lanes.Status().Upstreams[0].Sender.Ranges
 		if len(ranges) != 1 || ranges[0].Source.Topic != "lost" || ranges[0].From != 1 {
 			t.Errorf("ranges %+v", ranges)
 		}
@@ -263,7 +263,7 @@ func TestADroppedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 		core, dir := startCluster(t), t.TempDir()
 		s := start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		s.forward("core", "t", "a "+strings.Repeat("x", 65<<10))
-		sure(s.sidecar.letters.Drop(t.Context(), deadletters.Selection{}))
+		sure(s.sidecar.router.Letters.Drop(t.Context(), deadletters.Selection{}))
 		time.Sleep(time.Minute)
 		crash := forgetNotes(t, dir)
 		s.stop()
@@ -273,10 +273,10 @@ func TestADroppedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 		s = start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
 		time.Sleep(time.Minute)
 		core.wantBodies("t", "a")
-		if ranges := s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges; len(ranges) != 0 {
+		if ranges := s.sidecar.router.Lanes.Status().Upstreams[0].Sender.Ranges; len(ranges) != 0 {
 			t.Errorf("ranges %+v", ranges)
 		}
-		s.wantHealth(status.OK)
+		s.wantHealth(storestatus.OK)
 	})
 }
 
@@ -294,10 +294,10 @@ func TestAReplayedDeadLetterIsNoLossAfterACrashOfBothSides(t *testing.T) {
 		core.stop()
 		core.start()
 		s = start(t, dir, map[string]forward.Sender{"core": core.newSender()}, singleQueue)
-		sure(s.sidecar.letters.Replay(deadletters.Selection{}))
+		sure(s.sidecar.router.Letters.Replay(deadletters.Selection{}))
 		time.Sleep(time.Minute)
 		s.parked("core", 0)
-		if got, ranges := len(core.bodiesOf("t")), s.sidecar.lanes.Status().Upstreams[0].Sender.Ranges; got != 2 || len(ranges) != 0 {
+		if got, ranges := len(core.bodiesOf("t")), s.sidecar.router.Lanes.Status().Upstreams[0].Sender.Ranges; got != 2 || len(ranges) != 0 {
 			t.Errorf("%d messages upstream, ranges %+v", got, ranges)
 		}
 	})
@@ -330,19 +330,19 @@ func TestARestoreToBeforeAReplayIsAPossibleLossOfOlderMessages(t *testing.T) {
 		s.forward("core", "t", "b")
 		time.Sleep(time.Minute)
 		s.forward("core", "t", "c")
-		if _, err := s.sidecar.lanes.Replay("core", "", time.Now().Add(-time.Second)); err != nil {
+		if _, err := s.sidecar.router.Lanes.Replay("core", "", time.Now().Add(-time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		s.drained("core", "t")
 		restore()
 		s.forward("core", "t", "d")
 		core.wantBodies("t", "a c d")
-		s.wantHealth(status.Degraded)
-		if _, err := s.sidecar.lanes.Replay("core", "", time.Now().Add(-time.Hour)); err != nil {
+		s.wantHealth(storestatus.Degraded)
+		if _, err := s.sidecar.router.Lanes.Replay("core", "", time.Now().Add(-time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 		s.drained("core", "t")
 		core.wantBodies("t", "a c d a b c d")
-		s.wantHealth(status.OK)
+		s.wantHealth(storestatus.OK)
 	})
 }

@@ -34,7 +34,7 @@ func (s *Sidecar) screen() broker.Screen {
 		if !ok {
 			return screened, nil
 		}
-		if err := s.lanes.ExpectReplies(topic, clientID, props); err != nil && !s.engine.HasConsumers(topic) {
+		if err := s.router.Lanes.ExpectReplies(topic, clientID, props); err != nil && !s.engine.HasConsumers(topic) {
 			warnings.Do(func() { s.log.Warn("rejected a request; logging at most one a minute", "client", clientID, "err", err) })
 			return nil, err
 		}

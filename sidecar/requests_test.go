@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
@@ -32,7 +33,7 @@ func (i *instance) expectRequest(clientID string, code protocol.ResponseCode, re
 func TestRequestThatCanGetNoReplyIsRejected(t *testing.T) {
 	fixture.Slow(t)
 	const notRocketMQ = "topic rpc has no local consumer, and upstream jet is not RocketMQ"
-	run := func(name string, lanes []LaneRule, test func(*instance, *cluster)) {
+	run := func(name string, lanes []lanerule.Rule, test func(*instance, *cluster)) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				core := startCluster(t)
@@ -59,7 +60,7 @@ func TestRequestThatCanGetNoReplyIsRejected(t *testing.T) {
 			})
 		})
 	}
-	run("JetStream, until there is a local consumer", []LaneRule{{Upstream: "jet"}}, func(s *instance, _ *cluster) {
+	run("JetStream, until there is a local consumer", []lanerule.Rule{{Upstream: "jet"}}, func(s *instance, _ *cluster) {
 		s.expectRequest("a", protocol.MessageIllegal, notRocketMQ)
 		if stored := s.sidecar.engine.Totals().Stored; stored != 0 {
 			s.t.Errorf("%d messages are stored", stored)
@@ -70,27 +71,27 @@ func TestRequestThatCanGetNoReplyIsRejected(t *testing.T) {
 		s.expectRequest("a", protocol.Success, "")
 	})
 	run("no lane", nil, func(s *instance, _ *cluster) { s.expectRequest("a", protocol.Success, "") })
-	run("one of two upstreams relays, if its filter matches", []LaneRule{{Upstream: "jet"}, {Upstream: "core", Filter: "far = 'yes'"}},
+	run("one of two upstreams relays, if its filter matches", []lanerule.Rule{{Upstream: "jet"}, {Upstream: "core", Filter: "far = 'yes'"}},
 		func(s *instance, _ *cluster) {
 			s.expectRequest("a", protocol.Success, "", "far", "yes")
 			s.expectRequest("a", protocol.MessageIllegal, notRocketMQ)
 		})
-	run("an unused failover upstream", []LaneRule{{Upstream: "jet", Failover: []string{"core"}}}, func(s *instance, _ *cluster) {
+	run("an unused failover upstream", []lanerule.Rule{{Upstream: "jet", Failover: []string{"core"}}}, func(s *instance, _ *cluster) {
 		s.expectRequest("a", protocol.MessageIllegal, notRocketMQ)
 	})
-	run("the lane removes a property", []LaneRule{{Upstream: "core", Remove: []string{message.PropertyCorrelationID}}}, func(s *instance, _ *cluster) {
+	run("the lane removes a property", []lanerule.Rule{{Upstream: "core", Remove: []string{message.PropertyCorrelationID}}}, func(s *instance, _ *cluster) {
 		s.expectRequest("a", protocol.MessageIllegal, "removes or replaces the property CORRELATION_ID")
 	})
-	run("too many requesters", []LaneRule{{Upstream: "core"}}, func(s *instance, _ *cluster) {
+	run("too many requesters", []lanerule.Rule{{Upstream: "core"}}, func(s *instance, _ *cluster) {
 		for n := range 256 {
-			if err := s.sidecar.lanes.ExpectReplies("rpc", fmt.Sprint(n), nil); err != nil {
+			if err := s.sidecar.router.Lanes.ExpectReplies("rpc", fmt.Sprint(n), nil); err != nil {
 				s.t.Fatal(err)
 			}
 		}
 		s.expectRequest("late", protocol.ServiceNotAvailable, "at upstream core, 256 other clients already wait")
 		s.expectRequest("0", protocol.Success, "")
 	})
-	run("a long outage", []LaneRule{{Upstream: "core"}}, func(s *instance, core *cluster) {
+	run("a long outage", []lanerule.Rule{{Upstream: "core"}}, func(s *instance, core *cluster) {
 		core.stop()
 		s.expectRequest("a", protocol.Success, "")
 		time.Sleep(10 * time.Second)

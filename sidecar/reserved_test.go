@@ -88,7 +88,7 @@ func testChainedSidecar(t *testing.T, group string) {
 		child := start(t, t.TempDir(), map[string]forward.Sender{"gateway": sender}, func(s *setup) { s.EdgeID, s.DefaultQueues = "child", 1 })
 		child.must("orders", "x")
 		gap := streams.Gap{Topic: "orders", From: 0, To: 1, Count: 1, Upstream: "gateway", Cause: streams.Damaged}
-		if err := child.sidecar.streams.Lost(deadline(t), gap); err != nil {
+		if err := child.sidecar.router.Streams.Lost(deadline(t), gap); err != nil {
 			t.Fatal(err)
 		}
 		core.has(t, "orders/0", 1)

@@ -1,15 +1,13 @@
 package sidecar
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
+	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/edge"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/rocketmq"
@@ -45,13 +43,13 @@ func TestRevivedMessagesCountAsBacklogAndKeepTheirOrder(t *testing.T) {
 				t.Errorf("%s: the backlog is %v, want 3", order, s.backlog("renamed", "t"))
 			}
 			link.down.Store(false)
-			sure(s.sidecar.lanes.Drain(t.Context(), "renamed"))
-			got, lost := core.bodiesOf("t"), s.sidecar.streams.Gaps().Lost["s"][streams.Expired]
+			sure(s.sidecar.router.Lanes.Drain(t.Context(), "renamed"))
+			got, lost := core.bodiesOf("t"), s.sidecar.router.Streams.Gaps().Lost["s"][streams.Expired]
 			if !slices.Equal(got, want) || lost.Messages-lost.Arrived != int64(3-len(want)) {
 				t.Errorf("%s: the core has %q, want %q; lost %+v", order, got, want, lost)
 			}
-			request := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/reconcile", strings.NewReader(`{"topic":"t"}`))
-			c := sure(s.sidecar.reconcile(request)).(Reconciliation).Queues[0]
+			request := upstream.ReconcileRequest{Topic: "t"}
+			c := sure(s.sidecar.router.Reconcile(t.Context(), request)).Queues[0]
 			if c.Counts[edge.Missing] > 0 || c.Counts[edge.Equal] != 1 || len(c.Problems) > 0 {
 				t.Errorf("%s: %+v", order, c)
 			}

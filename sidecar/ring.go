@@ -52,7 +52,7 @@ type ring struct {
 func (c *ringCheck) setUpstreams(upstreams map[string]forward.Features) {
 	hops := map[string]identity.Hop{}
 	for name, u := range upstreams {
-		hops[name] = identity.NewHop(c.s.edge.ID(), u.Destination)
+		hops[name] = identity.NewHop(c.s.router.Edge.ID(), u.Destination)
 	}
 	c.hops.Store(&hops)
 }
@@ -82,7 +82,7 @@ func (c *ringCheck) admit(dst []byte, from int, topic string) ([]byte, error) {
 // forwards reports whether a message would go to an upstream, if only in a fail-over.
 func (c *ringCheck) forwards(to, topic string, props []byte) bool {
 	for name := range *c.hops.Load() {
-		if course, ok := c.s.lanes.Course(name, topic); ok && slices.Contains(course.Upstreams, to) && course.Wants(props) {
+		if course, ok := c.s.router.Lanes.Course(name, topic); ok && slices.Contains(course.Upstreams, to) && course.Wants(props) {
 			return true
 		}
 	}
@@ -91,11 +91,11 @@ func (c *ringCheck) forwards(to, topic string, props []byte) bool {
 
 func (c *ringCheck) describe(name, topic string, props []byte) string {
 	sender, _ := message.Property(props, cargo.PropertyEdge)
-	if string(sender) == c.s.edge.ID() {
+	if string(sender) == c.s.router.Edge.ID() {
 		return fmt.Sprintf("routes form a ring: upstream %s of edge %s leads to its own input, in topic %s", name, sender, topic)
 	}
 	return fmt.Sprintf("routes form a ring: messages that edge %s has forwarded to its upstream %s return from edge %.64q, in topic %s",
-		c.s.edge.ID(), name, sender, topic)
+		c.s.router.Edge.ID(), name, sender, topic)
 }
 
 // reject returns the error for a message unless a dismissal lets it pass. Senders of all releases retry after it.

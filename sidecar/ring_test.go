@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
@@ -23,7 +24,7 @@ func rocketMQAt(address string) forward.Sender {
 }
 
 // startSite runs sidecar n, with a route to each of the next ones. change may be nil.
-func startSite(t *testing.T, n int, change func(*LaneRule), next ...string) *instance {
+func startSite(t *testing.T, n int, change func(*lanerule.Rule), next ...string) *instance {
 	ups := map[string]forward.Sender{}
 	for i, address := range next {
 		ups[fmt.Sprint("next", i)] = rocketMQAt(address)
@@ -40,7 +41,7 @@ func startSite(t *testing.T, n int, change func(*LaneRule), next ...string) *ins
 	})
 }
 
-func startRing(t *testing.T, size int, change func(*LaneRule)) (sites []*instance) {
+func startRing(t *testing.T, size int, change func(*lanerule.Rule)) (sites []*instance) {
 	for n := range size {
 		sites = append(sites, startSite(t, n, change, siteAddress((n+1)%size)))
 	}
@@ -132,7 +133,7 @@ func testRing(t *testing.T, size, corrected int) {
 func TestARingStopsOnlyItsTopicEvenIfThatIsRenamed(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
-		sites := startRing(t, 2, func(r *LaneRule) { r.Rename = "x{topic}" })
+		sites := startRing(t, 2, func(r *lanerule.Rule) { r.Rename = "x{topic}" })
 		sites[0].must("orders", "a")
 		time.Sleep(20 * time.Second)
 		sites[1].must("own", "b")
@@ -145,12 +146,12 @@ func TestARingStopsOnlyItsTopicEvenIfThatIsRenamed(t *testing.T) {
 func TestTwoSidecarsExchangeTheirOwnMessages(t *testing.T) {
 	fixture.Slow(t)
 	bubble(t, func(t *testing.T) {
-		sites := startRing(t, 2, func(r *LaneRule) { r.Filter = "SLUICE_EDGE IS NULL" })
+		sites := startRing(t, 2, func(r *lanerule.Rule) { r.Filter = "SLUICE_EDGE IS NULL" })
 		for _, site := range sites {
 			site.must("orders", "a")
 		}
 		gap := streams.Gap{Topic: "orders", To: 1, Count: 1, Upstream: "next0", Cause: streams.Damaged}
-		if err := sites[0].sidecar.streams.Lost(deadline(t), gap); err != nil {
+		if err := sites[0].sidecar.router.Streams.Lost(deadline(t), gap); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second)

@@ -24,21 +24,24 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/internal/checkpoints"
+	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/waiting"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
+	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/syslog"
 	"github.com/sluicemq/sluice/sidecar/tail"
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
-	"github.com/sluicemq/sluice/upstream/deadletters"
-	"github.com/sluicemq/sluice/upstream/streams"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 // Options configure a Sidecar.
 type Options struct {
+	upstream.Settings
+
 	Name          string // broker name that local clients see; default "sluice"
 	Cluster       string // default "sluice"
 	EdgeID        string // by which upstreams know the sidecar; default: see edge.Options
@@ -57,13 +60,9 @@ type Options struct {
 	Ingest        ingest.Settings     // limits and users of the doors
 	Sockets       *sockets.Set        // inherited ones; may be nil
 	DelayLevels   message.DelayLevels // nil: RocketMQ's; the spool must have the same
-	Streams       streams.Settings
-	Lanes         []LaneRule
-	Upstreams     map[string]Upstream
-	DeadLetters   deadletters.Settings
-	Downlinks     downlink.Settings // their senders and back-off are taken from Upstreams; {edge} in From, Tags and Group is the id
-	Access        *access.Control   // who may do what at the RocketMQ door; nil: see broker.Options
-	Budget        *membudget.Budget // memory that the inputs share with the rest of the process; nil: a budget of their own
+	Downlinks     downlink.Settings   // their senders and back-off are taken from Upstreams; {edge} in From, Tags and Group is the id
+	Access        *access.Control     // who may do what at the RocketMQ door; nil: see broker.Options
+	Budget        *membudget.Budget   // memory that the inputs share with the rest of the process; nil: a budget of their own
 	Logger        *slog.Logger
 	FS            segment.FS       // of the files in Dir; nil: the operating system's
 	Replication   *Replication     // nil: the store is not replicated
@@ -95,7 +94,14 @@ type HTTPDoor struct {
 // Sidecar takes local traffic into a spool and forwards it. It is the list of
 // its parts.
 type Sidecar struct {
-	forwarding
+	spool   *spool.Spool
+	engine  *broker.Broker
+	router  *upstream.Router
+	monitor *status.Monitor
+	expiry  *expiry.Judge
+
+	settings atomic.Pointer[Settings]
+
 	oneWay oneWayDrops
 	ingest *ingest.Path
 	http   *web.Door
@@ -148,20 +154,10 @@ func (o *Options) setDefaults() {
 func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	o.setDefaults()
 	o.FS = sp.State().On(o.FS)
-	s := &Sidecar{forwarding: forwarding{spool: sp}, log: o.Logger}
+	s := &Sidecar{spool: sp, log: o.Logger}
 	s.rings = ringCheck{s: s, rings: map[identity.Hop]ring{}}
 	s.settings.Store(o.settings())
-	if err := s.openEdge(o, sp); err != nil {
-		return nil, err
-	}
-	if err := s.openStreams(o, s.pendingDelays); err != nil {
-		return nil, err
-	}
-	s.expiry = s.newExpiry()
-	if err := s.openCommands(o); err != nil {
-		return nil, err
-	}
-	if err := s.openLetters(o); err != nil {
+	if err := s.openRouter(o); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -169,6 +165,10 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 			s.close()
 		}
 	}()
+	s.expiry = s.newExpiry()
+	if err := s.openCommands(o); err != nil {
+		return nil, err
+	}
 	if err := s.devices.bindMQTT(&o); err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	}
 	queues := &s.topics.counts
 	engine, err := broker.New(broker.Options{
-		Listeners: s.listeners.ofEngine(), Guard: s.guard, Gate: topicGate{s.streams, &s.topics}, Farewell: o.farewell(),
+		Listeners: s.listeners.ofEngine(), Guard: s.guard, Gate: topicGate{s.router.Streams, &s.topics}, Farewell: o.farewell(),
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, TLSOnly: o.RocketMQ.TLSOnly, OtherHosts: o.RocketMQ.OtherHosts,
 		Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage, Deduplicate: o.Deduplicate,
@@ -204,13 +204,10 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.openTopics(o, sp); err != nil {
 		return nil, err
 	}
-	if err := s.openLanes(o, sp); err != nil {
+	if err := s.attachRouter(o); err != nil {
 		return nil, err
 	}
-	queues.lanes = s.lanes
-	if err := s.streams.Attach(engine); err != nil {
-		return nil, err
-	}
+	queues.lanes = s.router.Lanes
 	if err := s.openIngest(o, sp, queues); err != nil {
 		return nil, err
 	}
@@ -220,7 +217,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.openDevices(o, sp); err != nil {
 		return nil, err
 	}
-	s.openStatus(o, sp)
+	s.openStatus(o)
 	s.openHTTP(o)
 	return s, nil
 }
@@ -232,12 +229,13 @@ func (s *Sidecar) close() {
 	}
 	s.listeners.close()
 	s.devices.close()
+	s.router.Close()
 }
 
 // Run serves the doors and forwards until ctx ends. The HTTP door stops first: the requests that
 // it still answers need all the rest. Lanes stop at a batch boundary.
 func (s *Sidecar) Run(ctx context.Context) error {
-	defer s.edge.Close()
+	defer s.router.Close()
 	defer s.unregister()
 	group, open := errgroup.WithContext(ctx)
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -247,7 +245,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 		return s.runHTTP(open)
 	})
 	group.Go(func() error { return s.engine.Run(ctx) })
-	s.start(ctx, group)
+	group.Go(func() error { return s.router.Run(ctx) })
 	group.Go(func() error { return s.downlinks.Run(ctx) })
 	group.Go(func() error { return s.devices.run(ctx) })
 	group.Go(func() error { return s.topics.run(ctx) })
@@ -257,7 +255,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	err := group.Wait()
 	s.commands.Close()
 	s.waiting.Close()
-	if err := s.streams.SaveSkipped(context.WithoutCancel(ctx)); err != nil { // inputs can skip data while they stop
+	if err := s.router.Streams.SaveSkipped(context.WithoutCancel(ctx)); err != nil { // inputs can skip data while they stop
 		s.log.Warn("cannot save the gap records of data that inputs skipped", "err", err)
 	}
 	return err

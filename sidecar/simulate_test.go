@@ -86,7 +86,7 @@ func (r *rehearsal) second() []streams.StreamStatus {
 	}
 	time.Sleep(time.Second)
 	synctest.Wait()
-	all := slices.DeleteFunc(r.sidecar.streams.Status().Streams, func(s streams.StreamStatus) bool { return s.Name == streams.GapStream })
+	all := slices.DeleteFunc(r.sidecar.router.Streams.Status().Streams, func(s streams.StreamStatus) bool { return s.Name == streams.GapStream })
 	return all[:len(r.scenario.Flows)]
 }
 

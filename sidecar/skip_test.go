@@ -59,7 +59,7 @@ func skipStoredMessage(t *testing.T, sender forward.Sender, link *deafNetwork, s
 	s.drained("core", "orders")
 	s.must("orders", "unanswered")
 	time.Sleep(10 * time.Second)
-	done, err := s.sidecar.lanes.Skip(t.Context(), lanes.SkipOrder{Upstream: "core"})
+	done, err := s.sidecar.router.Lanes.Skip(t.Context(), lanes.SkipOrder{Upstream: "core"})
 	fixture.Must(t, err)
 	link.deaf.Store(false)
 	s.must("orders", "b")

@@ -15,11 +15,13 @@ import (
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/web"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -70,8 +72,8 @@ func NewStandby(o Options) (*Standby, error) {
 		return nil, err
 	}
 	s := &Standby{o: o, ingest: path}
-	from := status.Sources{Edge: o.EdgeID, Replication: o.Replication.Status, Health: o.Health.Roles(health.Process, healthRole)}
-	s.monitor = status.NewStore(from, s.stats, func() bool { return false })
+	from := routestatus.Sources{Edge: o.EdgeID, Replication: o.Replication.Status, Health: o.Health.Roles(health.Process, healthRole)}
+	s.monitor = status.New(routestatus.NewStandby(from, s.stats), status.Sources{})
 	return s, nil
 }
 
@@ -97,7 +99,7 @@ func (s *Standby) stats() spool.Stats {
 	return s.spool.Stats()
 }
 
-func (s *Standby) rejection() error { return status.NotServing(new(s.o.Replication.Status())) }
+func (s *Standby) rejection() error { return storestatus.NotServing(new(s.o.Replication.Status())) }
 
 // ListenHTTP binds the addresses of the HTTP input. The caller must call serve, which responds to requests
 // about topics with 503 until its context ends, and then releases the addresses.

@@ -1,36 +1,18 @@
 package sidecar
 
 import (
-	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/status"
-	"github.com/sluicemq/sluice/spool"
 )
 
 // healthRole is the role of a sidecar's parts in a health.Registry.
 const healthRole = "sidecar"
 
-func (s *Sidecar) openStatus(o Options, sp *spool.Spool) {
-	from := status.Sources{
-		Edge: s.edge.ID(), Spool: sp, Lanes: s.lanes, Totals: s.engine.Totals,
-		Streams:     s.streams.Status,
-		Policy:      s.policy,
-		DeadLetters: s.letters.Status,
-		Delayed:     s.delayStatus,
-		Upcoming:    s.upcoming,
-		Doors:       s.ingest.Status,
-		Unrouted:    s.topics.unrouted.list,
-		Memory:      o.Budget.Usage,
-		Downlinks:   s.downlinks.Status,
-		Health:      o.Health.Roles(health.Process, healthRole),
-
-		Unacknowledged:   s.engine.Queries().UnacknowledgedByGroup,
-		GroupDeadLetters: s.engine.Queries().DeadLettersByGroup,
-	}
-	s.unregister = o.Health.Add(healthRole, sp, s.engine, s.lanes, &s.rings, s.checkpoints, s.waiting, s.edge.Clones())
-	if o.Replication != nil {
-		from.Replication = o.Replication.Status
-	}
-	s.monitor = status.New(from)
+func (s *Sidecar) openStatus(o Options) {
+	s.unregister = o.Health.Add(healthRole, s.spool, s.engine, s.router.Lanes, &s.rings, s.checkpoints, s.waiting, s.router.Edge.Clones())
+	s.monitor = status.New(s.router.Monitor, status.Sources{
+		Totals: s.engine.Totals, Doors: s.ingest.Status, Downlinks: s.downlinks.Status, Memory: o.Budget.Usage,
+		Unacknowledged: s.engine.Queries().UnacknowledgedByGroup, GroupDeadLetters: s.engine.Queries().DeadLettersByGroup,
+	})
 }
 
 // Status reports on all parts.

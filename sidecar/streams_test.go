@@ -42,7 +42,9 @@ func testWhatAnOutageDroppedIsReportedUpstream(t *testing.T) {
 		}
 	})
 	i.mustLines("metrics", "sensor", numbered("m", 20)...)
-	await(t, "the gap", func() bool { return i.sidecar.streams.Gaps().Lost["telemetry"][streams.Overflowed].Messages == 15 })
+	await(t, "the gap", func() bool {
+		return i.sidecar.router.Streams.Gaps().Lost["telemetry"][streams.Overflowed].Messages == 15
+	})
 	online.Store(true)
 	if level := fmt.Sprint(i.must("alarms", "fire").Level); level != "upstream" {
 		t.Errorf("the alarm reached level %s", level)

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/http/httpapi"
 	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/streams"
@@ -27,10 +28,10 @@ const topicInterval = 2 * time.Second
 // topicKeeper holds the parts that look after local topics: their queue counts, the order of
 // their keys, and whether anything reads them.
 type topicKeeper struct {
-	counts   queueCounts
-	growth   queueGrowth
-	unrouted *unroutedTopics
-	log      *slog.Logger
+	counts queueCounts
+	growth queueGrowth
+	router *upstream.Router
+	log    *slog.Logger
 }
 
 // openTopics must follow the engine and precede the lanes, which ask for barriers.
@@ -51,29 +52,28 @@ func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
 	})
 	k.growth = queueGrowth{
 		counts: &k.counts, spool: sp, log: o.Logger,
-		order: func(topic string) streams.Order { return s.streams.Of(topic).Policy().Order },
+		order: func(topic string) streams.Order { return s.router.Streams.Policy(topic).Order },
 	}
 	k.growth.start()
-	k.unrouted = &s.unrouted
-	k.unrouted.open(&s.forwarding, o.Logger)
+	k.router = s.router
 	return err
 }
 
 // ordersByOrigin reports whether this sidecar replays a topic's requests at their server, and the topic's stream
 // names no ordering key of its own.
 func (s *Sidecar) ordersByOrigin(topic string) bool {
-	features := *s.features.Load()
-	return s.streams.Of(topic).Policy().OrderingKey == message.PropertyShardingKey &&
-		slices.ContainsFunc(s.lanes.Readers(topic), func(upstream string) bool { return features[upstream].Replays })
+	features := s.router.Features()
+	return s.router.Streams.Policy(topic).OrderingKey == message.PropertyShardingKey &&
+		slices.ContainsFunc(s.router.Lanes.Readers(topic), func(upstream string) bool { return features[upstream].Replays })
 }
 
 // isBridged reports whether a topic leads from the MQTT input to an MQTT server, and its stream names no ordering key of
 // its own. Only a single queue keeps both the order of each client and that of each MQTT topic.
 func (s *Sidecar) isBridged(topic string) bool {
-	features := *s.features.Load()
+	features := s.router.Features()
 	return s.devices.mqtt != nil && slices.ContainsFunc(s.settings.Load().MQTT.Routes, func(r mqtt.Route) bool { return r.Topic == topic }) &&
-		s.streams.Of(topic).Policy().OrderingKey == message.PropertyShardingKey &&
-		slices.ContainsFunc(s.lanes.Readers(topic), func(upstream string) bool { return features[upstream].MQTT })
+		s.router.Streams.Policy(topic).OrderingKey == message.PropertyShardingKey &&
+		slices.ContainsFunc(s.router.Lanes.Readers(topic), func(upstream string) bool { return features[upstream].MQTT })
 }
 
 // requestQueue is the engine's broker.Options.RequestQueue.
@@ -91,7 +91,7 @@ func (k *topicKeeper) run(ctx context.Context) error {
 			return nil
 		case <-ticker.Next():
 		}
-		k.unrouted.logNew(ctx)
+		k.router.Unrouted.LogNew(ctx)
 		k.growth.pass(ctx)
 		if err := k.counts.keys.Prune(); err != nil {
 			k.log.Debug("cannot remove barriers that are no longer needed; retrying", "err", err)
@@ -155,6 +155,6 @@ func (g topicGate) DeleteTopic(topic string, remove func() error) error {
 	if err := g.Table.DeleteTopic(topic, remove); err != nil {
 		return err
 	}
-	g.keeper.unrouted.read.Delete(topic)
+	g.keeper.router.Unrouted.Forget(topic)
 	return g.keeper.counts.keys.Forget(topic)
 }

@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 // intermittent is an upstream whose topics have 16 queues. It records bodies in arrival order.
@@ -40,6 +42,8 @@ func newIntermittent() *intermittent {
 	})
 	return u
 }
+
+func (u *intermittent) Features() forward.Features { return forward.Features{Queues: u.Queues} }
 
 func (u *intermittent) Queues(context.Context, string) (int, error) {
 	if !u.online.Load() {
@@ -149,8 +153,8 @@ func TestUnroutedTopicIsNamedUntilSomethingReadsIt(t *testing.T) {
 			time.Sleep(2 * topicInterval)
 		}
 		r := s.sidecar.Status()
-		want := []status.UnroutedTopic{{Topic: "display", Messages: 2}, {Topic: "odrers", Messages: 2}}
-		if r.Status != status.Degraded || !strings.HasSuffix(r.Reason, "display, odrers") || !slices.Equal(r.Unrouted.Topics, want) {
+		want := []routestatus.UnroutedTopic{{Topic: "display", Messages: 2}, {Topic: "odrers", Messages: 2}}
+		if r.Status != storestatus.Degraded || !strings.HasSuffix(r.Reason, "display, odrers") || !slices.Equal(r.Unrouted.Topics, want) {
 			t.Errorf("status %s: %s; %+v", r.Status, r.Reason, r.Unrouted)
 		}
 		if n := log.count("topic=odrers"); n != 1 {
@@ -173,7 +177,7 @@ func TestUnroutedTopicIsNamedUntilSomethingReadsIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = events.Body.Close() }()
-		if r := s.sidecar.Status(); r.Status != status.OK || r.Unrouted.Count != 0 {
+		if r := s.sidecar.Status(); r.Status != storestatus.OK || r.Unrouted.Count != 0 {
 			t.Errorf("with readers, status %s: %+v", r.Status, r.Unrouted)
 		}
 	})
@@ -189,7 +193,7 @@ func TestSidecarWithoutLanesNamesBoundedlyAndStaysOK(t *testing.T) {
 		}
 		time.Sleep(2 * topicInterval)
 		r := s.sidecar.Status()
-		if r.Status != status.OK || r.Unrouted.Count != 110 || len(r.Unrouted.Topics) != 100 || log.count("topic=local") != 100 {
+		if r.Status != storestatus.OK || r.Unrouted.Count != 110 || len(r.Unrouted.Topics) != 100 || log.count("topic=local") != 100 {
 			t.Errorf("status %s, %d of %d listed, %d logged", r.Status, len(r.Unrouted.Topics), r.Unrouted.Count, log.count("topic=local"))
 		}
 		if page := new(status.View).Render(r); !strings.Contains(page, "local0") {

@@ -13,6 +13,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -29,7 +30,7 @@ func (i *instance) wantDrains(upstream, text string) {
 	i.t.Helper()
 	ctx, cancel := context.WithTimeout(i.t.Context(), time.Minute)
 	defer cancel()
-	_, ofOne := i.sidecar.lanes.Drain(ctx, upstream)
+	_, ofOne := i.sidecar.router.Lanes.Drain(ctx, upstream)
 	_, ofAll := i.sidecar.Drain(ctx)
 	for _, err := range []error{ofOne, ofAll} {
 		if ctx.Err() != nil || (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
@@ -71,7 +72,7 @@ func TestDrainsWaitForDelayedMessages(t *testing.T) {
 				send(s)
 				time.Sleep(2 * time.Second)
 				s.wantUndelivered("[1 delayed for core]")
-				if _, err := s.sidecar.lanes.Drain(t.Context(), "core"); err != nil || len(up.of("orders/0")) != 1 {
+				if _, err := s.sidecar.router.Lanes.Drain(t.Context(), "core"); err != nil || len(up.of("orders/0")) != 1 {
 					t.Fatalf("the upstream has %v after the drain: %v", up.of("orders/0"), err)
 				}
 				s.wantDrains("core", "")
@@ -85,14 +86,14 @@ func TestDrainOfAnUpstreamIgnoresOthersAndLaterMessages(t *testing.T) {
 		slow := newScript(offline)
 		s := start(t, t.TempDir(), map[string]forward.Sender{"core": slow, "other": withoutTimer{newScript(nil)}}, func(s *setup) {
 			s.DefaultQueues = 1
-			s.Lanes = []LaneRule{{Topics: []string{"orders"}, Upstream: "core"}, {Topics: []string{"jobs"}, Upstream: "other"}}
+			s.Lanes = []lanerule.Rule{{Topics: []string{"orders"}, Upstream: "core"}, {Topics: []string{"jobs"}, Upstream: "other"}}
 		})
 		s.must("jobs", "later", "X-Sluice-Delay", "1h")
 		s.must("misspelt", "x", "X-Sluice-Delay", "1h")
 		s.must("orders", "first")
 		s.wantUndelivered("[1 backlog for core 1 delayed for other 1 unrouted]")
 		drained := make(chan error)
-		go func() { _, err := s.sidecar.lanes.Drain(t.Context(), "core"); drained <- err }()
+		go func() { _, err := s.sidecar.router.Lanes.Drain(t.Context(), "core"); drained <- err }()
 		synctest.Wait() // the drain has noted which messages it waits for
 		s.must("orders", "second")
 		slow.rejudge(func(_ int, _ string, batch []message.Message) verdict {

@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/upstream/forward"
 	httpdriver "github.com/sluicemq/sluice/upstream/http"
 	natsdriver "github.com/sluicemq/sluice/upstream/jetstream"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
@@ -73,7 +74,7 @@ func TestAnEdgeLearnsTheTimeBeforeItSendsOne(t *testing.T) {
 					toServer := sure(httpdriver.New(httpdriver.Options{URL: "http://" + datedServer + "/in", Network: network}))
 					s.edge = start(t, s.dir, map[string]forward.Sender{"core": toCore, "up": toServer}, slowRetries(func(o *setup) {
 						o.Spool.Clock, o.DefaultQueues = c, 1
-						o.Lanes = []LaneRule{{Topics: []string{"*"}, Upstream: "core"}, {Topics: []string{"*"}, Upstream: "up", Body: "{time} {body}"}}
+						o.Lanes = []lanerule.Rule{{Topics: []string{"*"}, Upstream: "core"}, {Topics: []string{"*"}, Upstream: "up", Body: "{time} {body}"}}
 					}))
 				}
 				core.stop()

@@ -68,7 +68,7 @@ func (e *commandedEdge) wantOldest(want int64) {
 	for range 6 {
 		e.must("readings", strings.Repeat("x", 15<<10))
 	}
-	e.sidecar.topics.unrouted.noteReader("readings") // otherwise they would keep their segments
+	e.sidecar.router.Unrouted.NoteReader("readings") // otherwise they would keep their segments
 	time.Sleep(3 * time.Minute)
 	if got := e.spool.Queue("orders", 0).Min(); got != want || e.reports("messages-missed", "orders") {
 		e.t.Fatalf("the commands begin at %d, want %d; the problems are %v", got, want, e.sidecar.Status().Problems)

@@ -25,7 +25,8 @@ var rows = []struct {
 }{
 	{"wiring", []string{"examples/...", "sluicetest", "cmd/embedded", "cmd/sluice", "cmd/internal/demo", "cmd/internal/logwriter", "cmd/internal/node", "cmd/internal/agent", "cmd/internal/certs", "cmd/internal/reload", "configs"}},
 	{"console", []string{"cmd/internal/console", "cmd/internal/corehttp", "cmd/internal/rescue"}},
-	{"roles", []string{"sidecar/...", "upstream/lanes", "upstream/streams", "upstream/deadletters", "upstream/edge", "upstream/timestamps", "namesrv/...", "internal/observe/console/source", "cmd/internal/monitor", "cmd/internal/serving", "internal/apps/..."}},
+	{"roles", []string{"sidecar/...", "namesrv/...", "cmd/internal/monitor", "cmd/internal/serving", "internal/apps/..."}},
+	{"routing", []string{"upstream", "upstream/lanes", "upstream/streams", "upstream/deadletters", "upstream/edge", "upstream/timestamps", "upstream/routestatus", "upstream/internal/backpressure", "internal/observe/console/source"}},
 	{"roles", []string{"broker"}},
 	{"parts", []string{"broker/...", "broker/missed", "internal/rocketmq/unread", "internal/fleet", "upstream/lanerule", "upstream/fetch", "upstream/forward", "upstream/...", "client/admin", "cmd/internal/clusteradmin", "cmd/internal/resources", "internal/bench", "internal/rocketmq/settings", "internal/cluster/replica/...", "internal/cluster/election", "internal/cluster/controller/...", "internal/storage/mqttstate", "broker/query", "internal/net/httpguard", "internal/fleet/gateway", "internal/fleet/edgecommands", "internal/rocketmq/popclient", "internal/rocketmq/grpcapi/...", "internal/observe/brokerstats", "internal/observe/storestatus"}},
 	{"commit point", []string{"internal/storage/commit"}},
@@ -114,21 +115,23 @@ var neighbours = map[string][]string{
 	"spool/internal/keyindex":     slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/held", "spool/index"}),
 	"spool/internal/retention":    slices.Concat(spoolBase, []string{"spool/internal/commitlog", "spool/internal/consumequeue", "spool/internal/seed", "spool/held"}),
 	"spool/internal/logtest":      slices.Concat(spoolBase, []string{"spool/internal/commitlog"}),
+	// The router composes its parts, and none of them knows it.
+	"upstream":                        {"upstream/...", "internal/observe/console/source"},
+	"upstream/lanes":                  {"upstream/deadletters", "upstream/streams", "upstream/timestamps"},
+	"upstream/routestatus":            {"upstream/deadletters", "upstream/lanes", "upstream/streams"},
+	"internal/observe/console/source": {"upstream/deadletters", "upstream/routestatus", "upstream/streams"},
 	// The sidecar composes its parts; all doors lead to ingest.
-	"sidecar":                            {"sidecar/...", "upstream/...", "internal/apps/session", "internal/observe/console/source"},
-	"internal/observe/console/source":    {"upstream/deadletters", "sidecar/status", "upstream/streams"},
-	"sidecar/ingest":                     {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "upstream/streams"},
+	"sidecar":                            {"sidecar/...", "internal/apps/session"},
+	"sidecar/ingest":                     {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry"},
 	"sidecar/internal/commands/tracking": {"sidecar/internal/commands/expiry"},
 	"sidecar/internal/commands/waiting":  {"sidecar/internal/commands/expiry", "sidecar/internal/commands/tracking"},
-	"upstream/lanes":                     {"upstream/timestamps", "upstream/deadletters", "upstream/streams"},
-	"sidecar/simulate":                   {"upstream/lanes", "sidecar/status", "upstream/streams"},
-	"sidecar/status":                     {"upstream/deadletters", "sidecar/downlink", "sidecar/ingest", "upstream/lanes", "upstream/streams"},
+	"sidecar/simulate":                   {"sidecar/status"},
+	"sidecar/status":                     {"sidecar/downlink", "sidecar/ingest"},
 	"sidecar/web":                        {"internal/apps/...", "sidecar/internal/commands/replyto", "sidecar/ingest"},
 	"sidecar/mqtt":                       {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "sidecar/ingest"},
 	"sidecar/syslog":                     {"sidecar/ingest"},
-	"sidecar/internal/keyorder":          {"upstream/streams"},
 	"sidecar/tail":                       {"sidecar/ingest"},
-	"sidecar/downlink":                   {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "sidecar/ingest", "sidecar/internal/checkpoints", "upstream/streams"},
+	"sidecar/downlink":                   {"sidecar/internal/commands/tracking", "sidecar/internal/commands/replyto", "sidecar/internal/commands/expiry", "sidecar/ingest", "sidecar/internal/checkpoints"},
 
 	"sidecar/internal/checkpoints": {"sidecar/ingest"},
 
@@ -203,7 +206,7 @@ func TestOnlyTheWiringKnowsConfigs(t *testing.T) {
 func TestLayersCatchViolations(t *testing.T) {
 	for _, tt := range []struct{ from, to string }{
 		{"spool", "broker"}, {"protocol/message", "protocol"}, {"configs", "cmd/sluice"}, {"namesrv", "sidecar"},
-		{"broker/topics", "broker/groups"}, {"upstream/forward", "broker/topics"}, {"client/rebalance", "client"},
+		{"broker/topics", "broker/groups"}, {"upstream/forward", "broker/topics"}, {"upstream", "sidecar/ingest"}, {"client/rebalance", "client"},
 	} {
 		from, to := row(tt.from), row(tt.to)
 		if from < 0 || to < 0 || to > from || (to == from && neighbour(tt.from, tt.to)) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
-	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 )
 
 func newController(s streams) *cobra.Command {
@@ -56,7 +56,7 @@ running replicas but no master.`,
 		}
 		err = printText(cmd, *asJSON, s, renderController)
 		verdict, reason, _ := monitor.ControllerProblems(s).Summarize()
-		if err == nil && status.Verdict(verdict) != status.OK {
+		if err == nil && storestatus.Verdict(verdict) != storestatus.OK {
 			return fmt.Errorf("%s: %s", verdict, printable(reason))
 		}
 		return err

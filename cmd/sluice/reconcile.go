@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/edge"
 )
 
@@ -20,7 +20,7 @@ import (
 var errUnchecked = errors.New("no difference found, but not all could be checked")
 
 func newReconcile() *cobra.Command {
-	var ask sidecar.ReconcileRequest
+	var ask upstream.ReconcileRequest
 	cmd := &cobra.Command{
 		Use: "reconcile", Short: "Compare what a sidecar or a broker has forwarded with what its upstreams have", Args: cobra.NoArgs,
 		Long: `Compare the forwarded messages that are still in the spool with those stored by upstream Sluice brokers, using
@@ -38,7 +38,7 @@ or the process does not respond; 2 wrong arguments; 3 no difference, but not all
 		if ask.Last < 1 || ask.Last > edge.MaxCompared {
 			return usagef("--last must be 1 to %d, not %d", edge.MaxCompared, ask.Last)
 		}
-		var r sidecar.Reconciliation
+		var r upstream.Reconciliation
 		if err := ctl.call(cmd.Context(), http.MethodPost, "/v1/reconcile", ask, &r); err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ or the process does not respond; 2 wrong arguments; 3 no difference, but not all
 	return cmd
 }
 
-func printReconciliation(out io.Writer, r sidecar.Reconciliation) error {
+func printReconciliation(out io.Writer, r upstream.Reconciliation) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "edge %s\nUPSTREAM\tQUEUE\tFROM\tTO\tHERE\tTHERE\tPENDING\tRESULT\n", r.Edge)
 	for _, c := range r.Queues {

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
@@ -153,7 +154,7 @@ func brokerSource(s replica.Status) *monitor.BrokerSource {
 }
 
 func TestStatusOfASidecarWithoutNodeSections(t *testing.T) {
-	sluice := serveControl(t, map[string]func(*http.Request) (any, error){"GET /v1/status": respondWith(status.Report{Status: status.OK, Backlog: 7})})
+	sluice := serveControl(t, map[string]func(*http.Request) (any, error){"GET /v1/status": respondWith(status.Report{Status: storestatus.OK, Backlog: 7})})
 	sluice("status --check").want(t, exitOK, "Status ok", "Backlog 7")
 	sluice("status --json").want(t, exitOK, `"status": "ok"`, `"backlog": 7`)
 }

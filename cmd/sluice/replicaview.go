@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica"
-	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/internal/text/units"
 )
 
 // renderReplica returns a replica's status as lines of text.
@@ -30,12 +30,12 @@ func renderReplica(s *replica.Status) string {
 	switch {
 	case s.Role == replica.Slave:
 		line("Master", "%s", cmp.Or(s.Master, "not connected"))
-		line("In sync", "%s, lag %s", yesNo(s.InSync), status.Size(s.LagBytes))
+		line("In sync", "%s, lag %s", yesNo(s.InSync), units.Size(s.LagBytes))
 		line("Promote", "%s", promotion(s))
 	case s.Async:
-		line("In sync", "only the master (ack: async), lag %s", status.Size(s.LagBytes))
+		line("In sync", "only the master (ack: async), lag %s", units.Size(s.LagBytes))
 	default:
-		line("In sync", "%d (at least %d), lag %s", s.InSyncReplicas, s.MinInSync, status.Size(s.LagBytes))
+		line("In sync", "%d (at least %d), lag %s", s.InSyncReplicas, s.MinInSync, units.Size(s.LagBytes))
 	}
 	if c := s.Controllers; c != nil {
 		line("Voters", "%d of %d controllers connected; Raft leader: %s", c.Connected, c.Configured, cmp.Or(c.Leader, "none"))
@@ -53,7 +53,7 @@ func renderReplica(s *replica.Status) string {
 			name = "apache"
 		}
 		rows = append(rows, []any{name, printable(slave.Address), yesNo(slave.Connected), yesNo(slave.InSync),
-			status.Size(slave.LagBytes), cell(slave.Problem)})
+			units.Size(slave.LagBytes), cell(slave.Problem)})
 	}
 	_ = furtherTable(&out, rows) // a strings.Builder does not fail
 	return out.String()

@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/simulate"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 type simulateCommand struct {
@@ -160,5 +161,5 @@ func (c *simulateCommand) observe(ctx context.Context, s *scenario) (string, err
 	if now.Uptime-before.Uptime < c.measure {
 		return "", errors.New("the sidecar restarted during the measurement; measure again")
 	}
-	return "of the last " + status.Span(now.Uptime-before.Uptime), s.addMeasured(&before, &now)
+	return "of the last " + routestatus.Span(now.Uptime-before.Uptime), s.addMeasured(&before, &now)
 }

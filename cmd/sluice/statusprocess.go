@@ -11,8 +11,11 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 func fetchStatus(ctx context.Context, ctl *controlFlags) (*monitor.Report, error) {
@@ -36,13 +39,13 @@ func awaitStatus(ctx context.Context, ctl *controlFlags) (*monitor.Report, error
 // isStarting reports whether a first contact with a peer has neither succeeded nor failed.
 func isStarting(r *monitor.Report) bool {
 	routes := r.Forwarding()
-	verifying := routes != nil && slices.ContainsFunc(routes.Upstreams, func(u status.Upstream) bool { return u.Verifying })
+	verifying := routes != nil && slices.ContainsFunc(routes.Upstreams, func(u routestatus.Upstream) bool { return u.Verifying })
 	return verifying || r.Health.Has(health.Starting)
 }
 
 // checkStatus returns an error unless the process serves without problems or is a slave that follows its master.
 func checkStatus(r *monitor.Report) error {
-	if r.Status == status.OK || r.Status == status.Standby {
+	if r.Status == storestatus.OK || r.Status == storestatus.Standby {
 		return nil
 	}
 	return fmt.Errorf("%s: %s", r.Status, printable(r.Health.At(0, r.Reason).Explain().Sentence))
@@ -64,7 +67,7 @@ func renderStatus(r *monitor.Report, view *status.View) string {
 		out.WriteString(renderReplica(r.BrokerReplication))
 	}
 	if r.Broker != nil && r.Broker.Forwarding != nil {
-		out.WriteString("\n" + view.RenderForwarding(r.Broker.Forwarding))
+		out.WriteString("\n" + view.View.Render(r.Broker.Forwarding))
 	}
 	if n := r.Namesrv; n != nil {
 		fmt.Fprintf(&out, "\nNamesrv  brokers %d, topics %d, connections %d\n", n.Brokers, n.Topics-n.SystemTopics, n.Connections)
@@ -91,11 +94,11 @@ func renderBroker(b *monitor.Broker) string {
 		fmt.Fprintf(&out, "Edges    %s\n", edgeSummary(b.Edges))
 	}
 	fmt.Fprintf(&out, "Traffic  in %d (%s), out %d (%s), rejected %d, denied %d\n",
-		b.MessagesIn, status.Size(b.BytesIn), b.MessagesOut, status.Size(b.BytesOut), b.Rejected, b.Denied)
+		b.MessagesIn, units.Size(b.BytesIn), b.MessagesOut, units.Size(b.BytesOut), b.Rejected, b.Denied)
 	fmt.Fprintf(&out, "Waiting  group lag %d, dead letters %d, delayed %d, half messages %d\n", b.Lag, b.DeadLetters, b.Delayed, b.HalfMessages)
-	fmt.Fprintf(&out, "Store    %s, %s free on its disk\n", status.Size(b.Spool.Bytes), status.Size(b.Spool.DiskFree))
+	fmt.Fprintf(&out, "Store    %s, %s free on its disk\n", units.Size(b.Spool.Bytes), units.Size(b.Spool.DiskFree))
 	if b.Spool.ReservedBytes > 0 {
-		fmt.Fprintf(&out, "         %s of messages; the rest is reserved\n", status.Size(b.Spool.Bytes-b.Spool.ReservedBytes))
+		fmt.Fprintf(&out, "         %s of messages; the rest is reserved\n", units.Size(b.Spool.Bytes-b.Spool.ReservedBytes))
 	}
 	return out.String()
 }

@@ -8,7 +8,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/internal/text/units"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -76,21 +77,21 @@ func (p *Prediction) Loses() bool {
 // String is the prediction for people, in lines.
 func (p *Prediction) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "After %s offline:\n\n", status.Span(p.Offline))
+	fmt.Fprintf(&b, "After %s offline:\n\n", routestatus.Span(p.Offline))
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "STREAM\tTRAFFIC\tFULL AFTER\tHOLDS\tNEEDS\tREFUSED\tDROPPED\tDRAINS IN")
 	for _, o := range p.Streams {
 		full, drain := "-", drainText(o.Drain)
 		if o.FullAfter != nil {
-			full = fmt.Sprintf("%s (%s)", status.Span(*o.FullAfter), o.Limit)
+			full = fmt.Sprintf("%s (%s)", routestatus.Span(*o.FullAfter), o.Limit)
 		}
 		if len(o.Upstreams) == 0 {
 			drain = "not forwarded"
 		} else if o.LostLater > 0 && p.Drain != nil {
 			drain += fmt.Sprintf(", losing %d more", o.LostLater)
 		}
-		fmt.Fprintf(table, "%s\t%.6g/s of %s\t%s\t%s\t%s\t%d\t%d\t%s\n", o.Stream, o.Rate, status.Size(o.RecordBytes), full,
-			status.Size(o.HeldBytes), status.Size(o.NeededBytes), o.Refused, o.Dropped, drain)
+		fmt.Fprintf(table, "%s\t%.6g/s of %s\t%s\t%s\t%s\t%d\t%d\t%s\n", o.Stream, o.Rate, units.Size(o.RecordBytes), full,
+			units.Size(o.HeldBytes), units.Size(o.NeededBytes), o.Refused, o.Dropped, drain)
 	}
 	_ = table.Flush() // a Builder takes everything
 	f := p.Flash
@@ -98,13 +99,13 @@ func (p *Prediction) String() string {
 	if p.HeldBytes > p.StoreBytes {
 		of = ", compressed to fit"
 	}
-	fmt.Fprintf(&b, "\nstore     holds %s%s %s\n", status.Size(p.HeldBytes), of, status.Size(p.StoreBytes))
+	fmt.Fprintf(&b, "\nstore     holds %s%s %s\n", units.Size(p.HeldBytes), of, units.Size(p.StoreBytes))
 	fmt.Fprintf(&b, "draining  %s, while new messages keep coming\n", drainText(p.Drain))
 	fmt.Fprintf(&b, "flash     %s, %s a day: messages %s, flushes %s, copies %s, other %s\n",
-		status.Size(f.Total()), status.Size(round(float64(f.Total())*day.Seconds()/p.Offline.Seconds())),
-		status.Size(f.Records), status.Size(f.Flushes), status.Size(f.Copies), status.Size(f.Other))
+		units.Size(f.Total()), units.Size(round(float64(f.Total())*day.Seconds()/p.Offline.Seconds())),
+		units.Size(f.Records), units.Size(f.Flushes), units.Size(f.Copies), units.Size(f.Other))
 	for _, name := range slices.Sorted(maps.Keys(p.DailyLinkBytes)) {
-		fmt.Fprintf(&b, "link      %s a day to %s, while it is online\n", status.Size(p.DailyLinkBytes[name]), name)
+		fmt.Fprintf(&b, "link      %s a day to %s, while it is online\n", units.Size(p.DailyLinkBytes[name]), name)
 	}
 	return b.String()
 }
@@ -113,5 +114,5 @@ func drainText(d *time.Duration) string {
 	if d == nil {
 		return "never"
 	}
-	return status.Span(*d)
+	return routestatus.Span(*d)
 }

@@ -2,11 +2,9 @@ package status
 
 import (
 	"encoding/json"
-	"errors"
 	"net/http"
 
-	"github.com/sluicemq/sluice/upstream/deadletters"
-	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 )
 
 // ServeStatus answers 200 with the Report, whatever it says.
@@ -18,7 +16,7 @@ func (m *Monitor) ServeStatus(w http.ResponseWriter, _ *http.Request) {
 // Supervisors restart on it, so a spool that an outage has filled is healthy.
 func (m *Monitor) ServeHealth(w http.ResponseWriter, _ *http.Request) {
 	r := m.Snapshot()
-	answer(w, r.Status != Stuck, r)
+	answer(w, r.Status != storestatus.Stuck, r)
 }
 
 // ServeReady answers 200 while the sidecar is ready, else 503 with the reason. With the
@@ -37,22 +35,6 @@ func answerReady(w http.ResponseWriter, err error) {
 		return
 	}
 	answer(w, true, map[string]string{"status": "ready"})
-}
-
-// Forwarding returns an error while a lane has a backlog that does not move.
-func (m *Monitor) Forwarding() error {
-	if m.from.Lanes == nil {
-		return nil
-	}
-	for _, l := range m.from.Lanes.Status().Lanes {
-		if halted(&l) {
-			return errors.New(lanes.Status{Lanes: []lanes.LaneStatus{l}}.Problems()[0].Cause)
-		}
-	}
-	if ask(m.from.DeadLetters).Full {
-		return deadletters.ErrFull
-	}
-	return nil
 }
 
 func answer(w http.ResponseWriter, good bool, body any) {

@@ -1,64 +1,28 @@
-// Package status says what is true of a sidecar: one Report from all its parts, as
-// JSON and as Prometheus metrics, and whether it is ready and gets on.
-// The parts decide what is a problem; this package only lists them. See docs/operate.md.
-//
-// Probes must answer while the disk hangs, so a part's Status must not wait for a lock that is held across disk
-// I/O.
+// Package status says what is true of a sidecar: the report on its store and routes, with its inputs, downlinks and
+// local consumers, as JSON, text and Prometheus metrics. See docs/operate.md.
 package status
 
 import (
-	"context"
-	"iter"
-	"math"
-	"slices"
-	"sync/atomic"
-	"time"
-
 	"github.com/sluicemq/sluice/broker"
-	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
-	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/spool"
-	"github.com/sluicemq/sluice/upstream/deadletters"
-	"github.com/sluicemq/sluice/upstream/lanes"
-	"github.com/sluicemq/sluice/upstream/streams"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
-// Sources are what a Monitor asks, concurrently. None but the spool may wait for a disk.
+// Sources are what a Monitor asks besides the routes, concurrently. None may wait for a disk.
 // A function that is nil stands for a part that has nothing to say.
 type Sources struct {
-	Edge  string
-	Spool interface {
-		Stats() spool.Stats
-		Dispatched() int64
-		Queues() iter.Seq[*spool.Queue]
-	}
-	Lanes interface {
-		Status() lanes.Status
-		Progressing() error
-	}
-	Totals      func() broker.Totals
-	Streams     func() streams.Status
-	Policy      func(topic string) *streams.Policy
-	DeadLetters func() deadletters.Status
-	Delayed     func() Delayed
-	Upcoming    func() Upcoming
-	Doors       func() []ingest.DoorStatus
-	Downlinks   func() []downlink.Status
-	Unrouted    func() []UnroutedTopic
-	Memory      func() []membudget.Usage
-	Replication func() replica.Status
+	Totals    func() broker.Totals
+	Doors     func() []ingest.DoorStatus
+	Downlinks func() []downlink.Status
+	Memory    func() []membudget.Usage
 	// Unacknowledged counts popped messages by consumer group.
 	Unacknowledged func() map[string]int64
 	// GroupDeadLetters counts the messages that local consumer groups have failed to consume.
 	GroupDeadLetters func() map[string]int64
-	// Health has the problems that parts report themselves. Default: those of Spool and Lanes.
-	Health health.Part
 }
 
 func ask[T any](source func() T) (answer T) {
@@ -68,164 +32,44 @@ func ask[T any](source func() T) (answer T) {
 	return answer
 }
 
-func (s Sources) ownParts() health.Func {
-	return func() (found []health.Problem) {
-		for _, source := range []any{s.Spool, s.Lanes} {
-			if part, ok := source.(health.Part); ok {
-				found = append(found, part.Problems()...)
-			}
-		}
-		return found
-	}
-}
-
-// A Monitor makes reports. Its methods may be called concurrently, and before Run.
+// A Monitor makes a sidecar's reports. Its probes are those of the routes. It is safe for concurrent use.
 type Monitor struct {
-	from   Sources
-	booted time.Time
-	store  *storestatus.Watch
-	lanes  laneSharer
-	inflow atomic.Pointer[map[string]float64] // messages per second, by topic
+	*routestatus.Monitor
+	from Sources
 }
 
-// New makes a Monitor and starts nothing.
-func New(from Sources) *Monitor {
-	return newMonitor(from, storestatus.Sources{Stats: from.Spool.Stats})
-}
-
-func newMonitor(from Sources, store storestatus.Sources) *Monitor {
-	store.Parts, store.Replication = from.Health, from.Replication
-	if from.Health == nil {
-		store.Parts = from.ownParts()
-	}
-	if from.Lanes != nil {
-		store.Progressing = from.Lanes.Progressing
-	}
-	m := &Monitor{from: from, booted: time.Now(), store: storestatus.NewWatch(store)}
-	m.inflow.Store(new(map[string]float64))
-	return m
-}
-
-// sampleInterval is the time over which one sample of inflow is taken.
-const sampleInterval = 10 * time.Second
-
-// Run measures how fast topics grow, for estimates of drain time, until ctx ends.
-func (m *Monitor) Run(ctx context.Context) error {
-	position, ends, at := m.from.Spool.Dispatched(), m.ends(), time.Now()
-	var samples [3]map[string]float64 // the newest first
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-wake.Tick(sampleInterval):
-		}
-		inflow := map[string]float64{}
-		if now := m.from.Spool.Dispatched(); now != position {
-			before := ends
-			position, ends = now, m.ends()
-			for topic, end := range ends {
-				if grown := end - before[topic]; grown > 0 {
-					inflow[topic] = float64(grown) / time.Since(at).Seconds()
-				}
-			}
-		}
-		at, samples = time.Now(), [3]map[string]float64{inflow, samples[0], samples[1]}
-		m.inflow.Store(new(median(samples)))
-	}
-}
-
-// median keeps one burst from passing for a rate that the lanes could never catch up with.
-func median(samples [3]map[string]float64) map[string]float64 {
-	middle := map[string]float64{}
-	for _, sample := range samples {
-		for topic := range sample {
-			a, b, c := samples[0][topic], samples[1][topic], samples[2][topic]
-			if rate := max(min(a, b), min(max(a, b), c)); rate > 0 {
-				middle[topic] = rate
-			}
-		}
-	}
-	return middle
-}
-
-func (m *Monitor) ends() map[string]int64 {
-	ends := map[string]int64{}
-	for q := range m.from.Spool.Queues() {
-		ends[q.Topic()] += q.DispatchedMax()
-	}
-	return ends
-}
-
-// Progressing returns an error when a restart is the best that can be done: the disk
-// hangs, a flush has failed, or the dispatcher or a lane is wedged. An upstream that is
-// away and a spool that is full are never a reason. A hung disk delays it by 5 s.
-func (m *Monitor) Progressing() error { return m.store.Progressing() }
-
-// Ready returns nil while the sidecar is progressing and its spool takes messages.
-func (m *Monitor) Ready() error { return m.store.Ready() }
+// New returns a Monitor that adds to the reports of routes.
+func New(routes *routestatus.Monitor, from Sources) *Monitor { return &Monitor{routes, from} }
 
 // Report asks all parts.
-func (m *Monitor) Report() *Report { return m.report(m.addLanes) }
+func (m *Monitor) Report() *Report { return m.complete(m.Monitor.Report()) }
 
-// addLanes reads the lanes into r, and sets r.Health to their problems.
-func (m *Monitor) addLanes(r *Report) {
-	var status lanes.Status
-	if m.from.Lanes != nil {
-		status = m.from.Lanes.Status()
-	}
-	r.addLanes(status, *m.inflow.Load())
-	r.Health = status.Problems()
-}
+// Snapshot is Report for callers that do not change its lists, which concurrent calls share.
+func (m *Monitor) Snapshot() *Report { return m.complete(m.Monitor.Snapshot()) }
 
-func (m *Monitor) report(addLanes func(*Report)) *Report {
-	// Each place is read before those that its messages move on to, so a message may count twice but is never
-	// missed. One that is in the log meanwhile shows as its growth beyond dispatched.
-	dispatched := int64(math.MaxInt64)
-	if m.from.Spool != nil {
-		if s, ok := m.from.Spool.(*spool.Spool); ok { // a substitute has no dispatcher
-			s.CatchUp()
-		}
-		dispatched = m.from.Spool.Dispatched()
-	}
-	delayed, upcoming, table := ask(m.from.Delayed), ask(m.from.Upcoming), ask(m.from.Streams)
-	store := m.store.Report()
-	st, totals := store.Stats, ask(m.from.Totals)
-	unrouted, unroutedNames := sumUnrouted(ask(m.from.Unrouted))
+func (m *Monitor) complete(routes *routestatus.Report) *Report {
+	totals := ask(m.from.Totals)
 	r := &Report{
-		Edge: m.from.Edge, Time: time.Now().UTC(), Uptime: time.Since(m.booted), Accepted: totals.Stored, Refused: totals.Refused, Repeated: totals.Repeated,
-		Unsorted: max(st.MaxOffset-st.DispatchedOffset, 0), Streams: table.Streams, Gaps: Gaps{table.Gaps, table.GapsWaiting, table.Error},
-		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Unrouted: unrouted,
-		Memory: ask(m.from.Memory), Replication: store.Replication, Spool: Spool(store.Spool), unacknowledged: m.from.Unacknowledged,
+		Report: *routes, Accepted: totals.Stored, Refused: totals.Refused, Repeated: totals.Repeated,
+		Doors: ask(m.from.Doors), Downlinks: ask(m.from.Downlinks), Memory: ask(m.from.Memory),
+		groupLetters: rankGroups(ask(m.from.GroupDeadLetters)), unacknowledged: m.from.Unacknowledged,
 	}
-	addLanes(r)
-	r.DeadLetters = ask(m.from.DeadLetters) // after the lanes, for the same reason
-	r.addDelayed(delayed)
-	r.groupLetters = rankGroups(ask(m.from.GroupDeadLetters))
-	if m.from.Policy != nil {
-		r.FullIn = r.untilFull(m.from.Policy)
-	}
-	if r.forwards() {
-		r.Undelivered = new(r.countUndelivered(upcoming, st.MaxOffset > min(dispatched, st.DispatchedOffset)))
-	}
-	parts := []health.Part{store.Health, table, r.DeadLetters, r.Health, unroutedNames, r.groupLetters}
+	parts := []health.Part{r.groupLetters}
 	for _, input := range r.Doors {
 		parts = append(parts, input)
 	}
 	for _, link := range r.Downlinks {
-		if !sharesOutage(link, r.Health) {
+		if !sharesOutage(link, routes) {
 			parts = append(parts, link)
 		}
 	}
-	r.Health = health.Gather(parts...)
-	verdict, reason, lines := r.Health.Summarize()
-	r.Status, r.Reason, r.Problems = Verdict(verdict), reason, lines
+	r.AddProblems(parts...)
 	return r
 }
 
 // sharesOutage reports whether a downlink is offline together with its upstream, whose problem then stands for both.
 // A missing permission is the downlink's own problem.
-func sharesOutage(d downlink.Status, upstreams health.List) bool {
-	isOutage := func(p health.Problem) bool { return p.Subject == d.Upstream && p.Failure != "" }
+func sharesOutage(d downlink.Status, routes *routestatus.Report) bool {
 	isDenied := errcode.ReasonOf(health.Gather(d).Failure()) == errcode.Denied
-	return d.State == downlink.Offline && !isDenied && slices.ContainsFunc(upstreams, isOutage)
+	return d.State == downlink.Offline && !isDenied && routes.HasFailed(d.Upstream)
 }

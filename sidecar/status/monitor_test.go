@@ -6,14 +6,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 // parts are a spool and lanes that say what a test wants.
@@ -34,7 +34,9 @@ func (p *parts) Dispatched() int64              { return 0 }
 func (p *parts) Queues() iter.Seq[*spool.Queue] { return slices.Values([]*spool.Queue{}) }
 func (p *parts) Status() lanes.Status           { return p.lanes }
 func (p *parts) Progressing() error             { return p.wedged }
-func (p *parts) monitor() *Monitor              { return New(Sources{Spool: p, Lanes: p}) }
+func (p *parts) monitor() *Monitor {
+	return New(routestatus.New(routestatus.Sources{Spool: p, Lanes: p}), Sources{})
+}
 
 func oneLane(state lanes.State, backlog int64, rate float64) lanes.Status {
 	return lanes.Status{
@@ -46,17 +48,17 @@ func oneLane(state lanes.State, backlog int64, rate float64) lanes.Status {
 func TestProbesFollowProgressAndNeverKillForBeingOffline(t *testing.T) {
 	for name, c := range map[string]struct {
 		parts
-		verdict                    Verdict
+		verdict                    storestatus.Verdict
 		healthy, ready, forwarding bool
 	}{
-		"well":          {parts{lanes: oneLane(lanes.Online, 5, 1)}, OK, true, true, true},
-		"offline":       {parts{lanes: oneLane(lanes.Offline, 5, 0)}, Degraded, true, true, false},
-		"nothing moves": {parts{lanes: oneLane(lanes.Stalled, 5, 0)}, Degraded, true, true, false},
-		"full":          {parts{stats: spool.Stats{Refusing: spool.ErrFull}}, Refusing, true, false, false},
-		"slow disk":     {parts{stats: spool.Stats{Busy: 10 * time.Second}}, Refusing, true, false, false},
-		"hung disk":     {parts{stats: spool.Stats{Busy: time.Hour}}, Stuck, false, false, false},
-		"failed flush":  {parts{stats: spool.Stats{Refusing: spool.ErrBroken}}, Stuck, false, false, false},
-		"wedged lane":   {parts{wedged: errors.New("wedged")}, Stuck, false, false, false},
+		"well":          {parts{lanes: oneLane(lanes.Online, 5, 1)}, storestatus.OK, true, true, true},
+		"offline":       {parts{lanes: oneLane(lanes.Offline, 5, 0)}, storestatus.Degraded, true, true, false},
+		"nothing moves": {parts{lanes: oneLane(lanes.Stalled, 5, 0)}, storestatus.Degraded, true, true, false},
+		"full":          {parts{stats: spool.Stats{Refusing: spool.ErrFull}}, storestatus.Refusing, true, false, false},
+		"slow disk":     {parts{stats: spool.Stats{Busy: 10 * time.Second}}, storestatus.Refusing, true, false, false},
+		"hung disk":     {parts{stats: spool.Stats{Busy: time.Hour}}, storestatus.Stuck, false, false, false},
+		"failed flush":  {parts{stats: spool.Stats{Refusing: spool.ErrBroken}}, storestatus.Stuck, false, false, false},
+		"wedged lane":   {parts{wedged: errors.New("wedged")}, storestatus.Stuck, false, false, false},
 	} {
 		fixture.Bubble(t, func(t *testing.T) {
 			m := c.monitor()
@@ -65,7 +67,7 @@ func TestProbesFollowProgressAndNeverKillForBeingOffline(t *testing.T) {
 				h(w, httptest.NewRequest(http.MethodGet, target, http.NoBody))
 				return w.Code == http.StatusOK
 			}
-			if r := m.Report(); r.Status != c.verdict || (r.Reason == "") != (c.verdict == OK) {
+			if r := m.Report(); r.Status != c.verdict || (r.Reason == "") != (c.verdict == storestatus.OK) {
 				t.Errorf("%s: %s", name, r.Line())
 			}
 			time.Sleep(72 * time.Hour)
@@ -105,60 +107,6 @@ func TestDispatcherIsStuckOnlyWhenItDoesNotEvenTry(t *testing.T) {
 		}
 		if m.Progressing() == nil {
 			t.Error("still progressing")
-		}
-	})
-}
-
-func TestDrainTimeCountsWhatKeepsComing(t *testing.T) {
-	for _, c := range []struct {
-		lanes  lanes.Status
-		inflow float64
-		want   string
-	}{
-		{oneLane(lanes.Online, 6000, 100), 0, "1m00s"},
-		{oneLane(lanes.Throttled, 6000, 100), 90, "10m00s"},
-		{oneLane(lanes.Online, 6000, 100), 100, "unknown"},
-		{oneLane(lanes.Online, 6000, 1e-300), 0, "unknown"},
-		{oneLane(lanes.Offline, 6000, 100), 0, "unknown"},
-		{oneLane(lanes.Offline, 0, 0), 0, "-"},
-	} {
-		var r Report
-		c.lanes.Upstreams = append(c.lanes.Upstreams, lanes.UpstreamStatus{Name: "idle"})
-		r.addLanes(c.lanes, map[string]float64{"orders": c.inflow})
-		for _, drain := range []*time.Duration{r.Drain, r.Upstreams[0].Drain, r.Lanes[0].Drain} {
-			if got := estimate(drain); got != c.want {
-				t.Errorf("%+v with inflow %g: %s, want %s", c.lanes.Lanes[0], c.inflow, got, c.want)
-			}
-		}
-	}
-}
-
-func TestOneBurstIsNoInflow(t *testing.T) {
-	fixture.Bubble(t, func(t *testing.T) {
-		sp, err := spool.Open(spool.Options{Dir: t.TempDir(), SegmentBytes: 64 << 10, MaxMessageBytes: 1 << 10, PackQueues: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		m := New(Sources{Spool: sp, Lanes: &parts{lanes: oneLane(lanes.Online, 0, 0)}})
-		var running sync.WaitGroup
-		t.Cleanup(running.Wait)
-		running.Go(func() { _ = sp.Run(t.Context()) })
-		running.Go(func() { _ = m.Run(t.Context()) })
-		time.Sleep(time.Second)
-		for _, step := range []struct {
-			messages int32
-			want     float64
-		}{{200, 0}, {50, 5}, {0, 5}, {0, 0}} {
-			var batch spool.Batch
-			for i := range step.messages {
-				_, _ = batch.Add(sp.Queue("orders", i%2), &message.Message{Body: []byte("x")})
-			}
-			if err := errors.Join(sp.Append(&batch), sp.Flush(t.Context())); err != nil {
-				t.Fatal(err)
-			}
-			if time.Sleep(sampleInterval); m.Report().Inflow != step.want {
-				t.Errorf("inflow is %g, want %g", m.Report().Inflow, step.want)
-			}
 		}
 	})
 }

@@ -4,11 +4,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -46,20 +48,22 @@ func troubled(reads *int) *Monitor {
 		},
 		Orphans: []lanes.Orphan{{Upstream: "c", Topic: "s"}, {Upstream: "c", Topic: "t", Backlog: 2}},
 	}}
-	return New(Sources{
+	routes := routestatus.New(routestatus.Sources{
 		Spool: p, Lanes: countedLanes{p, reads},
 		Streams: counted(reads, streams.Status{Streams: []streams.StreamStatus{{Name: "x"}, {Name: "y", Full: true}}, Error: "no space"}),
 		DeadLetters: counted(reads, deadletters.Status{Full: true, Damaged: 3, Upstreams: []deadletters.UpstreamStatus{
 			{Upstream: "a", Refused: 1, Replaying: 1, LastError: "refused"}, {Upstream: "b", Refused: 1, Held: 2},
 		}}),
+		Unrouted: counted(reads, []routestatus.UnroutedTopic{
+			{Topic: "k", Local: true}, {Topic: "l"}, {Topic: "m"}, {Topic: "n"}, {Topic: "o"}, {Topic: "p"}, {Topic: "q"},
+		}),
+	})
+	return New(routes, Sources{
 		Doors: counted(reads, []ingest.DoorStatus{
 			{Name: "http"}, {Name: "mqtt", Figures: &ingest.Figures{}}, {Name: "tail", Figures: &ingest.Figures{Problem: "denied"}},
 		}),
 		Downlinks: counted(reads, []downlink.Status{
 			{Name: "d", State: downlink.Online}, {Name: "e", State: downlink.Offline, LastError: "no topic"}, {Name: "f", State: downlink.Blocked},
-		}),
-		Unrouted: counted(reads, []UnroutedTopic{
-			{Topic: "k", Local: true}, {Topic: "l"}, {Topic: "m"}, {Topic: "n"}, {Topic: "o"}, {Topic: "p"}, {Topic: "q"},
 		}),
 	})
 }
@@ -90,7 +94,7 @@ func TestReportListsCurrentFaultsBeforeLeftovers(t *testing.T) {
 		for _, p := range r.Health {
 			got = append(got, [3]string{p.Code, p.Subject, p.Cause})
 		}
-		if r.Status != Degraded || !slices.Equal(got, want) {
+		if r.Status != storestatus.Degraded || !slices.Equal(got, want) {
 			t.Errorf("%s with\n%q, want\n%q", r.Status, got, want)
 		}
 	}

@@ -5,27 +5,29 @@ import (
 	"testing"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 func TestStandbyReportsItsReplicaAndNoBacklog(t *testing.T) {
 	for _, tt := range []struct {
 		replica replica.Status
-		verdict Verdict
+		verdict storestatus.Verdict
 		shown   string
 	}{
-		{replica.Status{Role: replica.Slave, State: replica.Following, Term: 3, InSync: true}, Standby, "Replica  slave, following, term 3, in sync, lag 0 B"},
-		{replica.Status{Role: replica.Slave, State: replica.CatchingUp, LagBytes: 2048}, Refusing, "not in sync, lag 2 KiB"},
-		{replica.Status{Role: replica.Slave, State: replica.Stopped, Problem: "diverged"}, Refusing, "diverged"},
+		{replica.Status{Role: replica.Slave, State: replica.Following, Term: 3, InSync: true}, storestatus.Standby, "Replica  slave, following, term 3, in sync, lag 0 B"},
+		{replica.Status{Role: replica.Slave, State: replica.CatchingUp, LagBytes: 2048}, storestatus.Refusing, "not in sync, lag 2 KiB"},
+		{replica.Status{Role: replica.Slave, State: replica.Stopped, Problem: "diverged"}, storestatus.Refusing, "diverged"},
 		{replica.Status{Role: replica.Master, State: replica.Waiting, InSyncReplicas: 1, MinInSync: 2,
-			Slaves: []replica.SlaveStatus{{ID: 2, Address: "b:1"}}}, Refusing, "slave 2 at b:1 is not connected"},
+			Slaves: []replica.SlaveStatus{{ID: 2, Address: "b:1"}}}, storestatus.Refusing, "slave 2 at b:1 is not connected"},
 		{replica.Status{Role: replica.Slave, State: replica.Following, Controllers: &replica.ControllerStatus{Configured: 3, Connected: 2, Leader: "a:1"}},
-			Standby, "lag 0 B, 2 of 3 controllers\n"},
+			storestatus.Standby, "lag 0 B, 2 of 3 controllers\n"},
 		// The replica may be ahead of the node, which has yet to switch to the sidecar.
-		{replica.Status{Role: replica.Master, State: replica.Serving, InSyncReplicas: 2, MinInSync: 2}, Refusing, "2 in sync (at least 2)"},
+		{replica.Status{Role: replica.Master, State: replica.Serving, InSyncReplicas: 2, MinInSync: 2}, storestatus.Refusing, "2 in sync (at least 2)"},
 	} {
-		from := Sources{Replication: func() replica.Status { return tt.replica }}
-		m := NewStore(from, func() spool.Stats { return spool.Stats{} }, func() bool { return false })
+		from := routestatus.Sources{Replication: func() replica.Status { return tt.replica }}
+		m := New(routestatus.NewStandby(from, func() spool.Stats { return spool.Stats{} }), Sources{})
 		r := m.Report()
 		screen := new(View).Render(r)
 		if r.Status != tt.verdict || !strings.Contains(screen, tt.shown) || strings.Contains(screen, "Backlog") {

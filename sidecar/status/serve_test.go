@@ -17,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 // scrape returns a report's metrics as Prometheus's parser reads them.
@@ -36,7 +37,7 @@ func scrape(t *testing.T, r *Report) []*dto.MetricFamily {
 
 func TestLaneMetricsEscapeLabels(t *testing.T) {
 	const name = "a\"b\\c\nd"
-	families := scrape(t, &Report{Lanes: []Lane{{LaneStatus: lanes.LaneStatus{Upstream: name, Topic: "t"}}}})
+	families := scrape(t, &Report{Lanes: []routestatus.Lane{{LaneStatus: lanes.LaneStatus{Upstream: name, Topic: "t"}}}})
 	i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == "sluice_lane_drain_seconds" })
 	if m := families[i].GetMetric()[0]; m.GetLabel()[1].GetValue() != name || !math.IsInf(m.GetGauge().GetValue(), 1) {
 		t.Errorf("got %v", m)
@@ -47,7 +48,7 @@ func TestScrapeAllocatesNothingPerTopic(t *testing.T) {
 	allocations := func(topics int) float64 {
 		var r Report
 		for i := range topics {
-			r.Lanes = append(r.Lanes, Lane{LaneStatus: lanes.LaneStatus{Upstream: "core", Topic: strconv.Itoa(i)}})
+			r.Lanes = append(r.Lanes, routestatus.Lane{LaneStatus: lanes.LaneStatus{Upstream: "core", Topic: strconv.Itoa(i)}})
 			r.Orphans = append(r.Orphans, lanes.Orphan{Upstream: "former", Topic: strconv.Itoa(i), Backlog: 1})
 		}
 		return testing.AllocsPerRun(1, func() {
@@ -64,7 +65,7 @@ func TestScrapeAllocatesNothingPerTopic(t *testing.T) {
 func TestStreamedReportEqualsTheMarshalledOne(t *testing.T) {
 	var r Report
 	fixture.Fill(reflect.ValueOf(&r).Elem())
-	for _, r.Lanes = range [][]Lane{{}, r.Lanes, slices.Repeat(r.Lanes, 3)} {
+	for _, r.Lanes = range [][]routestatus.Lane{{}, r.Lanes, slices.Repeat(r.Lanes, 3)} {
 		var streamed bytes.Buffer
 		marshalled, err := json.Marshal(&r)
 		var got, want any

@@ -14,9 +14,9 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -101,7 +101,7 @@ func testRate(t *testing.T, tt rateCase) {
 		if got := c.listed("a").Bytes; got > elapsed*rate+inFlight {
 			t.Fatalf("%d bytes after %d s", got, elapsed)
 		}
-		if r := s.after(5 * time.Second); r.Status != status.OK {
+		if r := s.after(5 * time.Second); r.Status != storestatus.OK {
 			t.Fatalf("the edge is %s: %q", r.Status, r.Problems)
 		}
 	}

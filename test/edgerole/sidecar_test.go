@@ -14,13 +14,14 @@ import (
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 // A shop is the sidecar of an enrolled edge, and a local producer.
@@ -163,7 +164,7 @@ func (c *core) wantReply(s *shop) {
 func (s *shop) wantReconciled() {
 	w := httptest.NewRecorder()
 	s.ControlHandler().ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v1/reconcile", strings.NewReader("{}")))
-	var result sidecar.Reconciliation
+	var result upstream.Reconciliation
 	equal := int64(0)
 	err := json.Unmarshal(w.Body.Bytes(), &result)
 	for _, q := range result.Queues {
@@ -191,7 +192,7 @@ func TestADeniedTopicWaitsAloneUntilTheEdgeJoinsAgain(t *testing.T) {
 				t.Errorf("the backlog is %d a second after message %d", r.Backlog, i)
 			}
 		}
-		if r := s.after(time.Minute); r.Status != status.Degraded || !strings.Contains(r.Reason, "sluice edge update a --send 'orders,logs'") {
+		if r := s.after(time.Minute); r.Status != storestatus.Degraded || !strings.Contains(r.Reason, "sluice edge update a --send 'orders,logs'") {
 			t.Errorf("%s: %q", r.Status, r.Problems)
 		}
 		wantText(t, c.listed("a").Problems[0].Fix, "sluice edge update a --send 'orders,logs'")
@@ -200,7 +201,7 @@ func TestADeniedTopicWaitsAloneUntilTheEdgeJoinsAgain(t *testing.T) {
 		s = c.startShop(identity("b"), dir)
 		time.Sleep(2 * time.Minute)
 		s.send("orders", "2")
-		if r := s.after(2 * time.Minute); r.Backlog != 0 || r.Status != status.OK {
+		if r := s.after(2 * time.Minute); r.Backlog != 0 || r.Status != storestatus.OK {
 			t.Errorf("%s with a backlog of %d: %q", r.Status, r.Backlog, r.Problems)
 		}
 		c.wantStored("logs", "waits")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
@@ -226,13 +227,13 @@ func (m *model) finish(rng *rand.Rand) {
 	for began := time.Now(); slices.ContainsFunc(m.status().Health, untried) && time.Since(began) < 3*time.Minute; {
 		time.Sleep(time.Second)
 	}
-	if report := m.status(); v.lost > 0 && report.Status == status.OK {
+	if report := m.status(); v.lost > 0 && report.Status == storestatus.OK {
 		m.t.Errorf("the status is ok, although %d messages are lost", v.lost)
 	}
 	if len(h.mayLose) > 0 {
 		must(m.t, m.sidecar.control("POST /v1/upstreams/dismiss", object{"upstream": m.config.upstream}, nil))
 	}
-	if report := m.status(); report.Status != status.OK {
+	if report := m.status(); report.Status != storestatus.OK {
 		m.t.Errorf("the status is %s after everything was forwarded or dismissed: %q", report.Status, report.Problems)
 	}
 }

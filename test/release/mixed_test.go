@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -73,7 +74,7 @@ func forwardThroughRestart(t *testing.T, edgeVersion *version, c *core, link *pr
 	e.awaitStatus("the last messages", drained)
 	// A fall back to plain sends would report ranges.
 	report := decode[status.Report](t, e.control.call("GET /v1/status", ""))
-	if ranges := report.Upstreams[0].Sender.Ranges; report.Status != status.OK || len(ranges) > 0 {
+	if ranges := report.Upstreams[0].Sender.Ranges; report.Status != storestatus.OK || len(ranges) > 0 {
 		t.Errorf("the status is %s %q with ranges %+v, want ok and none", report.Status, report.Problems, ranges)
 	}
 	edgeVersion.run(t, "reconcile", "--data", e.data) // fails unless both sides have the same messages

@@ -14,6 +14,8 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/lanerule"
+	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
@@ -44,8 +46,8 @@ func (c *cluster) startSite(downlinks downlink.Settings) *site {
 	onStore(t, dir, func(sp *spool.Spool) func(context.Context) error {
 		built, err := sidecar.New(sidecar.Options{
 			Dir: dir, RocketMQ: sidecar.RocketMQDoor{Listen: listen}, Sockets: sockets.SetOn(c.net), Downlinks: downlinks,
-			Upstreams: map[string]sidecar.Upstream{"core": {Name: "core", Sender: s.sender}},
-			Lanes:     []sidecar.LaneRule{{Topics: []string{localName}, Upstream: "core", Rename: topic}},
+			Upstreams: map[string]lanes.Upstream{"core": {Name: "core", Sender: s.sender}},
+			Lanes:     []lanerule.Rule{{Topics: []string{localName}, Upstream: "core", Rename: topic}},
 		}, sp)
 		must(t, err)
 		return built.Run

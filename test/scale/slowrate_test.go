@@ -21,6 +21,8 @@ import (
 	"github.com/sluicemq/sluice/spool/index"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
+	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/rocketmq"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
@@ -145,8 +147,8 @@ func startSidecar(t *testing.T, network *memnet.Network, nameServer string, r sl
 	s, err := sidecar.New(sidecar.Options{
 		Dir: dir, EdgeID: "edge", Sockets: sockets.SetOn(network), RocketMQ: sidecar.RocketMQDoor{Listen: "127.0.0.1:0"},
 		Streams: streams.Settings{Policies: r.policies},
-		Lanes:   []sidecar.LaneRule{{Topics: []string{"*"}, Upstream: "up"}},
-		Upstreams: map[string]sidecar.Upstream{"up": {
+		Lanes:   []lanerule.Rule{{Topics: []string{"*"}, Upstream: "up"}},
+		Upstreams: map[string]lanes.Upstream{"up": {
 			Name: "up", Sender: sender, Limit: spool.Limit{Messages: 100, Bytes: 1 << 20},
 			Backoff: forward.Backoff{Min: dripPace, Max: time.Second},
 		}},

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func (r *rig) setAside(names ...string) {
@@ -102,7 +103,7 @@ func TestUpstreamThatRefusesEverythingEvictsNothing(t *testing.T) {
 		park := func(offset int64) error {
 			m, _ := order(fmt.Sprint("a", offset))
 			r.cursor = offset
-			return r.Park(t.Context(), "core", m, nil, "no")
+			return r.Park(t.Context(), "core", m, nil, &forward.RejectedError{Reason: "no"})
 		}
 		r.must(nil, errors.Join(park(0), park(1)))
 		if err := park(2); !errors.Is(err, ErrFull) {
@@ -155,7 +156,7 @@ func TestPowerCutWhileFoldingLosesAndRepeatsNothing(t *testing.T) {
 			for ; r.cursor < end; r.cursor++ {
 				m, _ := order(names[r.cursor])
 				m.BodyCRC = crc32.ChecksumIEEE(m.Body) & math.MaxInt32 // as from the spool
-				r.must(nil, r.Park(t.Context(), "core", m, nil, "no"))
+				r.must(nil, r.Park(t.Context(), "core", m, nil, &forward.RejectedError{Reason: "no"}))
 			}
 		}
 		parkUpTo(r, minFolded)

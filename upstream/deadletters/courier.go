@@ -82,7 +82,7 @@ func (s *Store) fly(ctx context.Context, front entry) error {
 	if err != nil || len(batch) == 0 {
 		return err
 	}
-	accepted, sendErr := s.senderOf(letters)(ctx, front.Upstream, batch)
+	accepted, sendErr := s.o.Send(ctx, front.Upstream, batch, s.attemptOf(letters))
 
 	s.disk.Lock()
 	defer s.disk.Unlock()
@@ -105,18 +105,18 @@ func (s *Store) fly(ctx context.Context, front entry) error {
 	return cmp.Or(sendErr, forward.ErrUnavailable)
 }
 
-// senderOf returns the function that sends a flight.
-func (s *Store) senderOf(letters []*entry) func(context.Context, string, []message.Message) (int, error) {
+// attemptOf returns the kind of a flight.
+func (s *Store) attemptOf(letters []*entry) Attempt {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	held := func(e *entry) bool { return e.Refusals == 0 && (e.Line != "" || !e.Due.IsZero()) }
-	if s.o.SendHeld != nil && slices.ContainsFunc(letters, held) {
-		return s.o.SendHeld
+	if slices.ContainsFunc(letters, held) {
+		return FirstAttempt
 	}
-	if s.o.SendTrial != nil && !slices.ContainsFunc(letters, func(e *entry) bool { return e.retry != onTrial }) {
-		return s.o.SendTrial
+	if !slices.ContainsFunc(letters, func(e *entry) bool { return e.retry != onTrial }) {
+		return TrialAttempt
 	}
-	return s.o.Send
+	return ReplayAttempt
 }
 
 // board returns what is left of a queue's flight, or else a new one.

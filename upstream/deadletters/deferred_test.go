@@ -82,11 +82,11 @@ func TestDeferredMessageIsNotDroppedForRoom(t *testing.T) {
 func TestReplayBeforeTheDueTimeIsDeferredAndFreesTheKey(t *testing.T) {
 	inRig(t, Settings{}, func(t *testing.T, r *rig) {
 		due := time.Now().Add(90 * time.Second)
-		r.o.Send = func(ctx context.Context, name string, batch []message.Message) (int, error) {
+		r.o.Send = func(ctx context.Context, name string, batch []message.Message, kind Attempt) (int, error) {
 			if string(batch[0].Body) == "a0" && time.Now().Before(due) {
 				return 0, &forward.RejectedError{Reason: "not due", NotBefore: due}
 			}
-			return r.send(ctx, name, batch)
+			return r.send(ctx, name, batch, kind)
 		}
 		r.park("a0")
 		r.wantHold(true, "a1")

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func faulty(t *testing.T) (*faultfs.FS, *rig) {
@@ -89,7 +90,7 @@ func TestParkingAndDroppingWorkOnAFullDisk(t *testing.T) {
 		r.park("a0")
 		exhausted = true
 		m, key := order("b1")
-		if err := r.Park(t.Context(), "core", m, key, "no"); !segment.NoSpace(err) {
+		if err := r.Park(t.Context(), "core", m, key, &forward.RejectedError{Reason: "no"}); !segment.NoSpace(err) {
 			t.Errorf("without any room: %v", err)
 		}
 		r.restart()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // ErrFull says that there is no room for a letter, and none may be given up for
@@ -20,13 +19,6 @@ var errDraining = errors.New("earlier messages with the same ordering key are st
 
 // drainPatience is how long Hold waits for a replay before it lets the lane back off.
 const drainPatience = 5 * time.Second
-
-// Park keeps a message that an upstream refuses for good; it is durable on return.
-// Parking it again changes nothing. With a key that is not nil, Hold from now on
-// takes the later messages of the same queue and key. Neither m nor key is kept.
-func (s *Store) Park(ctx context.Context, upstream string, m *message.Message, key []byte, reason string) error {
-	return s.Reject(ctx, upstream, m, key, &forward.RejectedError{Reason: reason})
-}
 
 // Concerns tells whether Hold has to be asked about the messages of a topic. It never waits for the disk.
 func (s *Store) Concerns(upstream, topic string) bool {

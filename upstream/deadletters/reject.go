@@ -14,9 +14,11 @@ import (
 // A leftover is what a server has called bad in a request of which it has stored the rest. Leftovers have half of the
 // store as their share, so that frequent ones leave space for the letters that stand for undelivered messages.
 
-// Reject is Park for a rejection that says how its message is to be kept. A leftover that may be discarded becomes a gap
-// record if it has no space, and so never fails with ErrFull.
-func (s *Store) Reject(ctx context.Context, upstream string, m *message.Message, key []byte, r *forward.RejectedError) error {
+// Park keeps a message that an upstream refuses for good, in the form that the rejection names; it is durable on return.
+// Parking it again changes nothing. With a key that is not nil, Hold from now on takes the later messages of the same
+// queue and key. Neither m nor key is kept. A leftover that may be discarded becomes a gap record if it has no space, and
+// so never fails with ErrFull.
+func (s *Store) Park(ctx context.Context, upstream string, m *message.Message, key []byte, r *forward.RejectedError) error {
 	s.disk.Lock()
 	defer s.disk.Unlock()
 	defer s.wake()

@@ -19,7 +19,7 @@ import (
 
 func (r *rig) reject(name string, letter forward.Letter) error {
 	m, _ := order(name)
-	return r.Reject(r.t.Context(), "core", m, nil, &forward.RejectedError{Reason: "no", Letter: letter})
+	return r.Park(r.t.Context(), "core", m, nil, &forward.RejectedError{Reason: "no", Letter: letter})
 }
 
 func (r *rig) bodies() (all []string) {
@@ -39,10 +39,10 @@ func (r *rig) allowRetries(letter forward.Letter) *[]Loss {
 	late, o := new([]Loss), r.o
 	o.MayRetry = func(string, time.Time) bool { return true }
 	o.Late = func(l Loss) { *late = append(*late, l) }
-	o.Send = func(ctx context.Context, name string, batch []message.Message) (int, error) {
-		n, err := r.send(ctx, name, batch)
+	o.Send = func(ctx context.Context, name string, batch []message.Message, kind Attempt) (int, error) {
+		n, err := r.send(ctx, name, batch, kind)
 		if errors.As(err, new(*forward.RejectedError)) {
-			err = errors.Join(err, &forward.RejectedError{Reason: "still no", Letter: letter})
+			err = &forward.RejectedError{Reason: "still no", Letter: letter}
 		}
 		return n, err
 	}
@@ -123,7 +123,7 @@ func TestRetriesKeepTheirOrderAndFindTheCauseThatHasEnded(t *testing.T) {
 			} else {
 				r.refused = append(r.refused, string(m.Body))
 			}
-			r.must(nil, r.Reject(t.Context(), "core", m, nil, &forward.RejectedError{Reason: reason, Letter: retry}))
+			r.must(nil, r.Park(t.Context(), "core", m, nil, &forward.RejectedError{Reason: reason, Letter: retry}))
 		}
 		r.settleTrials()
 		if !slices.Equal(r.landed, healed) {

@@ -32,7 +32,7 @@ type retries struct {
 
 // retryUntil returns the end of the retries for a message that has just been refused, or zero if it gets none.
 func (s *Store) retryUntil(h *header) time.Time {
-	if s.o.MayRetry == nil || !s.o.MayRetry(h.Topic, time.UnixMilli(h.Stored)) {
+	if !s.o.MayRetry(h.Topic, time.UnixMilli(h.Stored)) {
 		return time.Time{}
 	}
 	return time.Now().Add(retryFor).UTC().Truncate(time.Second)
@@ -128,8 +128,8 @@ func (s *Store) noteDeliveredLocked(letters []*entry) error {
 			late = append(late, Loss{Upstream: e.Upstream, Topic: e.Topic, Queue: e.Queue, From: e.Offset, To: e.Offset + 1})
 		}
 	}
-	for i := 0; i < len(late) && s.o.Late != nil; i++ {
-		s.o.Late(late[i])
+	for _, loss := range late {
+		s.o.Late(loss)
 	}
 	if !slices.ContainsFunc(letters, func(e *entry) bool { return e.retry == onTrial }) {
 		return nil

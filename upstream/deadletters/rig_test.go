@@ -68,6 +68,7 @@ func newRig(t *testing.T, fsys segment.FS, root string, settings Settings) *rig 
 			return nil
 		},
 		Lost:       func(_ context.Context, l Loss) error { r.losses = append(r.losses, l); return nil },
+		MayRetry:   func(string, time.Time) bool { return false },
 		Expendable: func(topic string) bool { return topic == "telemetry" },
 		Cursors: func() []spool.CursorInfo {
 			return []spool.CursorInfo{{Name: "core", Topic: "orders", Offset: r.cursor, Durable: r.cursor}}
@@ -86,7 +87,7 @@ func (r *rig) open(o Options) {
 
 func (r *rig) restart() { r.open(r.o) }
 
-func (r *rig) send(_ context.Context, name string, batch []message.Message) (int, error) {
+func (r *rig) send(_ context.Context, name string, batch []message.Message, kind Attempt) (int, error) {
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	for i, m := range batch {
@@ -131,7 +132,7 @@ func order(name string) (m *message.Message, key []byte) {
 func (r *rig) park(name string) {
 	r.t.Helper()
 	m, key := order(name)
-	r.must(nil, r.Park(r.t.Context(), "core", m, key, "no"))
+	r.must(nil, r.Park(r.t.Context(), "core", m, key, &forward.RejectedError{Reason: "no"}))
 }
 
 func (r *rig) wantHold(want bool, names ...string) {

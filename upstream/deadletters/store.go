@@ -44,11 +44,7 @@ type Options struct {
 
 	// Send makes one attempt with messages of one queue, and returns the fields of a forward.Result.
 	// Their QueueOffset is a sequence of the store's own.
-	Send func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
-	// SendHeld, if not nil, replaces Send for messages that have only waited: behind a blocked key, or for their due time.
-	SendHeld func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
-	// SendTrial, if not nil, replaces Send for the letters that find out whether retries may succeed; see MayRetry.
-	SendTrial func(ctx context.Context, upstream string, batch []message.Message) (accepted int, err error)
+	Send func(ctx context.Context, upstream string, batch []message.Message, kind Attempt) (accepted int, err error)
 	// Publish stores a notice in a local topic, durably.
 	Publish func(ctx context.Context, topic string, notice message.Message) error
 	// Lost accounts, durably, for messages that will never reach their upstream.
@@ -57,11 +53,25 @@ type Options struct {
 	Expendable func(topic string) bool
 	// Cursors tells where lanes begin after a crash.
 	Cursors func() []spool.CursorInfo
-	// MayRetry, if not nil, reports whether a message that a topic stored at some time may arrive late without an operator's order.
+	// MayRetry reports whether a message that a topic stored at some time may arrive late without an operator's order.
 	MayRetry func(topic string, stored time.Time) bool
-	// Late, if not nil, is told of the messages that have arrived in that way.
+	// Late is told of the messages that have arrived in that way.
 	Late func(Loss)
 }
+
+// An Attempt says why letters are sent, and so what a refusal of them proves.
+type Attempt int
+
+// The kinds of attempt.
+const (
+	// ReplayAttempt is for letters that an upstream has refused before.
+	ReplayAttempt Attempt = iota
+	// FirstAttempt is for messages that have only waited, behind a blocked key or for their due time. They are rejected
+	// only if other messages get through.
+	FirstAttempt
+	// TrialAttempt finds out whether retries may succeed; see Options.MayRetry. The first refusal ends it.
+	TrialAttempt
+)
 
 // A Store keeps dead letters. Its methods may be called concurrently.
 type Store struct {

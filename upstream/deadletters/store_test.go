@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func TestLetterKeepsItsBytesOriginAndReason(t *testing.T) {
@@ -18,7 +19,7 @@ func TestLetterKeepsItsBytesOriginAndReason(t *testing.T) {
 		m, _ := order("a7")
 		m.Body, m.Flag, m.SysFlag, m.QueueID = []byte("\n\x00\xff\n"), 9, message.Compressed, 3
 		m.SetProperty("long", strings.Repeat("\xfe", message.MaxPropertiesLen-6))
-		r.must(nil, r.Park(t.Context(), "core", m, nil, "too\x1blarge"+strings.Repeat("<", 9000)))
+		r.must(nil, r.Park(t.Context(), "core", m, nil, &forward.RejectedError{Reason: "too\x1blarge" + strings.Repeat("<", 9000)}))
 		r.restart()
 		c, err := r.Show(1)
 		if err != nil || c.Upstream != "core" || c.Topic != "orders" || c.Queue != 3 || c.Offset != 7 || !strings.HasPrefix(c.Reason, "too large") {
@@ -101,7 +102,7 @@ func TestNewMessagesWaitForTheReplayOfTheirKey(t *testing.T) {
 func TestReplayGoesOnceAndOnlyToTheUpstreamThatRefused(t *testing.T) {
 	inRig(t, Settings{}, func(t *testing.T, r *rig) {
 		m, _ := order("a0")
-		r.must(nil, r.Park(t.Context(), "other", m, nil, "no"))
+		r.must(nil, r.Park(t.Context(), "other", m, nil, &forward.RejectedError{Reason: "no"}))
 		r.wantHold(false, "a0")
 		r.offline = true
 		r.must(r.Replay(Selection{}))
@@ -134,7 +135,7 @@ func TestLetterRefusedInAFlightIsNotTakenForADoubleLater(t *testing.T) {
 	inRig(t, Settings{}, func(t *testing.T, r *rig) {
 		for _, name := range []string{"a0", "a1"} {
 			m, _ := order(name)
-			r.must(nil, r.Park(t.Context(), "core", m, nil, "no"))
+			r.must(nil, r.Park(t.Context(), "core", m, nil, &forward.RejectedError{Reason: "no"}))
 		}
 		r.refused = []string{"a0"}
 		r.must(r.Replay(Selection{}))
@@ -153,7 +154,7 @@ func TestFullStoreGivesUpOnlyWhatItsStreamWould(t *testing.T) {
 			r.park("a0")
 			m, _ := order("t1")
 			m.Topic = "telemetry"
-			r.must(nil, r.Park(t.Context(), "core", m, nil, "no"))
+			r.must(nil, r.Park(t.Context(), "core", m, nil, &forward.RejectedError{Reason: "no"}))
 			r.wantHold(true, "a2")
 			if len(r.losses) != 1 || r.losses[0].Topic != "telemetry" {
 				t.Errorf("losses: %+v", r.losses)
@@ -173,7 +174,7 @@ func TestRefusedNoticeGetsNoNotice(t *testing.T) {
 	inRig(t, Settings{NoticeTopic: "refusals"}, func(t *testing.T, r *rig) {
 		m, _ := order("a4")
 		m.Body = make([]byte, noticeBody+1)
-		r.must(nil, r.Park(t.Context(), "core", m, nil, "too large"))
+		r.must(nil, r.Park(t.Context(), "core", m, nil, &forward.RejectedError{Reason: "too large"}))
 		r.restart()
 		r.settle()
 		var c Contents
@@ -181,7 +182,7 @@ func TestRefusedNoticeGetsNoNotice(t *testing.T) {
 			t.Fatalf("%d notices, %+v", len(r.notices), c.Letter)
 		}
 		r.notices[0].Topic = "refusals"
-		r.must(nil, r.Park(t.Context(), "core", &r.notices[0], nil, "no"))
+		r.must(nil, r.Park(t.Context(), "core", &r.notices[0], nil, &forward.RejectedError{Reason: "no"}))
 		r.restart()
 		r.settle()
 		if r.want("4:refused 0:refused", ""); len(r.notices) != 1 {

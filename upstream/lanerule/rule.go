@@ -1,9 +1,11 @@
-// Package lanerule parses the filter and the templates of a lane (forwarder). It imports no upstream, so that the
+// Package lanerule declares the rule of a route, and parses its filter and templates. It imports no upstream, so that the
 // configuration can be checked without them.
 package lanerule
 
 import (
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/filter"
@@ -18,14 +20,34 @@ const DefaultProfile = "default"
 // PropertySeries is the httpapi.SeriesOf a message in a filter. It is not stored.
 const PropertySeries = "HTTP_RELAY_SERIES"
 
-// A Rule is a lanes.Rule or a configs.Lane, which describe the fields.
+// A Rule sends the topics that match one of its patterns to one upstream. Of the rules of one upstream the first that
+// matches counts; rules of different upstreams all count. The comments of its fields are those of the key reference.
 type Rule struct {
-	Topics         []string
-	Upstream       string
-	Failover       []string
-	Rename, Filter string
-	Set, Remove    []string
-	Body           string
+	// Topic names, in which `*` matches any characters. Required.
+	Topics []string `koanf:"topics"`
+	// Name of the destination. Required.
+	Upstream string `koanf:"upstream"`
+	// Failover upstreams, in order of preference.
+	Failover []string `koanf:"failover"`
+
+	// Template of the topic's name upstream.
+	Rename string `koanf:"rename"`
+	// SQL92 expression over properties. Only matching messages are forwarded.
+	Filter string `koanf:"filter"`
+	// Properties to set, each as `name=template`.
+	Set []string `koanf:"set" format:"template"`
+	// Properties to remove.
+	Remove []string `koanf:"remove" format:"text"`
+	// Template of the forwarded body.
+	Body string `koanf:"body" format:"template"`
+}
+
+// Matches tells whether one of the patterns has the topic.
+func (r *Rule) Matches(topic string) bool {
+	return slices.ContainsFunc(r.Topics, func(pattern string) bool {
+		ok, _ := path.Match(pattern, topic)
+		return ok
+	})
 }
 
 // Compiled has the parsed texts of a Rule. The zero value forwards all messages unchanged.

@@ -180,8 +180,8 @@ func (s *Set) newPlan(old *plan, rules rules, to Settings, handovers []*handover
 		next.schedulers[name].apply(u.withDefaults())
 	}
 	for _, r := range rules {
-		if r.Transform != nil && s.o.Ledger != nil {
-			r.Transform.SetEdge(s.deliveries(r.Upstream).Edge())
+		if r.Transform != nil {
+			r.Transform.SetEdge(s.o.Edge.Ledger(r.Upstream).Edge())
 		}
 		for _, name := range s.history.load()[r.Upstream].Formerly {
 			if _, configured := to.Upstreams[name]; !configured {
@@ -198,29 +198,19 @@ func (s *Set) quotaFile(name string) *state.File {
 
 func (s *Set) newScheduler(name string) *scheduler {
 	log := s.o.Logger.With("upstream", name)
-	sched := newScheduler(name, openLedger(s.quotaFile(name), s.spool.Clock(), log), s.deliveries(name), log)
-	if sched.deliveries != nil {
-		sched.deliveries.UseHistory(func(source forward.Source, from, to int64) (int64, bool) {
-			return s.firstSettled(name, source, from, to)
-		})
-		sched.deliveries.UseCount(func(source forward.Source, from, to int64, counts func(*message.Message) bool) int64 {
-			return s.countSettled(name, source, from, to, counts)
-		})
-		sched.deliveries.UseLocal(localEnd{s, name})
-		sched.deliveries.OnLoss(func(source forward.Source) {
-			s.losses.add(loss{name, source})
-			s.due.Notify()
-		})
-	}
+	sched := newScheduler(name, openLedger(s.quotaFile(name), s.spool.Clock(), log), s.o.Edge.Ledger(name), log)
+	sched.deliveries.UseHistory(func(source forward.Source, from, to int64) (int64, bool) {
+		return s.firstSettled(name, source, from, to)
+	})
+	sched.deliveries.UseCount(func(source forward.Source, from, to int64, counts func(*message.Message) bool) int64 {
+		return s.countSettled(name, source, from, to, counts)
+	})
+	sched.deliveries.UseLocal(localEnd{s, name})
+	sched.deliveries.OnLoss(func(source forward.Source) {
+		s.losses.add(loss{name, source})
+		s.due.Notify()
+	})
 	return sched
-}
-
-// deliveries returns nil if there are no ledgers.
-func (s *Set) deliveries(name string) *forward.Ledger {
-	if s.o.Ledger == nil {
-		return nil
-	}
-	return s.o.Ledger(name)
 }
 
 // reroute gives all lanes their routes under a new plan. existing has the lanes whose cursors are older than the plan.
@@ -240,7 +230,7 @@ func (s *Set) reroute(next *plan, existing map[laneKey]bool) {
 			delete(s.retiring, key)
 			l.added = l.added || old == nil
 		}
-		if r != nil && (old == nil || !old.treatsAlike(r.Rule)) {
+		if r != nil && (old == nil || !treatsAlike(old.Rule, r.Rule)) {
 			l.resetRecord()
 		}
 	}
@@ -278,10 +268,7 @@ func (s *Set) cursorsWithoutRule(old *plan) map[laneKey][]*spool.Cursor {
 // have come since. Every other cursor stays as an orphan, which the status reports.
 func (s *Set) dropLanes(old *plan, oldHistory records, rollBack bool) {
 	undone := map[string][]*spool.Cursor{}
-	var delayed map[string]int64
-	if s.o.Delayed != nil {
-		delayed = s.o.Delayed() // before the cursors, so that a message that becomes due meanwhile is not missed
-	}
+	delayed := s.o.Host.Delayed() // before the cursors, so that a message that becomes due meanwhile is not missed
 	for l, cursors := range s.cursorsWithoutRule(old) {
 		s.mu.Lock()
 		former := cmp.Or(s.lanes[l], &lane{added: true})
@@ -296,7 +283,7 @@ func (s *Set) dropLanes(old *plan, oldHistory records, rollBack bool) {
 			unsent += before(c)
 		}
 		// A sidecar must forward its topics, and a broker need not.
-		dispensable := len(s.Readers(l.topic)) > 0 || s.o.InBroker != ""
+		dispensable := len(s.Readers(l.topic)) > 0 || s.o.Broker != nil
 		switch r := s.releaseOf(l.upstream); {
 		case r.how == discarded:
 			s.retireLater(l, r)

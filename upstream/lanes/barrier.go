@@ -1,7 +1,6 @@
 package lanes
 
 import (
-	"math"
 	"time"
 
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -17,10 +16,7 @@ const exhaustionAge = time.Minute
 
 // barrier returns the offset from which the queue waits for the others of its topic, or math.MaxInt64.
 func (f *forwarder) barrier() int64 {
-	if f.lane.set.o.Barrier == nil {
-		return math.MaxInt64
-	}
-	return f.lane.set.o.Barrier(f.lane.upstream, f.queue)
+	return f.lane.set.o.Sidecar.Barrier(f.lane.upstream, f.queue)
 }
 
 // allowedEnd returns the offset before which the queue may be forwarded now.

@@ -12,14 +12,16 @@ import (
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
-// This file has what differs with Options.InBroker. A message leaves a broker as it leaves a sidecar that has
+// This file has what differs with Options.Broker. A message leaves a broker as it leaves a sidecar that has
 // fetched it from there: it keeps its first edge, and its path names the broker.
 
 // compile returns the rules of some settings for this Set.
 func (s *Set) compile(to Settings) (rules, error) {
 	all, err := to.compile()
-	for _, r := range all {
-		r.brokerID = s.o.InBroker
+	if s.o.Broker != nil {
+		for _, r := range all {
+			r.brokerID = s.o.Broker.ID
+		}
 	}
 	return all, err
 }
@@ -30,12 +32,12 @@ func StaysInBroker(topic string) bool {
 	return topic == message.TopicTrace || strings.HasPrefix(topic, message.LightQueuePrefix)
 }
 
-// waitingEdges is Options.WaitingEdges.
+// waitingEdges is Broker.WaitingEdges, or nil in a sidecar.
 func (s *Set) waitingEdges(upstream string) []string {
-	if s.o.WaitingEdges == nil {
+	if s.o.Broker == nil {
 		return nil
 	}
-	return s.o.WaitingEdges(upstream)
+	return s.o.Broker.WaitingEdges(upstream)
 }
 
 // hasReturned reports whether a broker's routes have forwarded a message before. Sending it again would never end.
@@ -55,7 +57,7 @@ func stampRelayed(room []byte, m *message.Message, brokerID string) []byte {
 
 // causeOfHole returns why the messages just before an offset are missing from the queue.
 func (f *forwarder) causeOfHole(before int64) streams.Cause {
-	if f.lane.set.o.InBroker != "" && before <= f.queue.Min() {
+	if f.lane.set.o.Broker != nil && before <= f.queue.Min() {
 		return streams.StoreFull
 	}
 	return streams.Damaged
@@ -64,7 +66,7 @@ func (f *forwarder) causeOfHole(before int64) streams.Cause {
 // overtaken reports whether a broker's retention has deleted messages that the forwarder has not settled.
 func (f *forwarder) overtaken() bool {
 	c := cursorOf(f.queue, f.lane.upstream)
-	return f.lane.set.o.InBroker != "" && c != nil && c.Offset() < f.queue.Min()
+	return f.lane.set.o.Broker != nil && c != nil && c.Offset() < f.queue.Min()
 }
 
 // skipDeletedLocked records the messages that retention has deleted, once no batch can still deliver them. The cursor
@@ -130,7 +132,7 @@ func (s *Set) recordOrphanDeletion(c *spool.Cursor) {
 
 // addPeriod says in the gap of a broker's deletion when its messages were stored.
 func (s *Set) addPeriod(gap *streams.Gap, q *spool.Queue) {
-	if s.o.Period != nil && gap.Cause == streams.StoreFull {
-		gap.StoredFrom, gap.StoredTo = s.o.Period(q, gap.From, gap.To)
+	if s.o.Broker != nil && gap.Cause == streams.StoreFull {
+		gap.StoredFrom, gap.StoredTo = s.o.Broker.Period(q, gap.From, gap.To)
 	}
 }

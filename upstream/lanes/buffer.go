@@ -134,20 +134,18 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *timestamps.View, s *Set) (err error) {
 	b.out = append(b.out, *m)
 	m = &b.out[len(b.out)-1]
-	corrections.Correct(m, s.o.InBroker != "" && len(origin.Of(m.Properties)) > 0)
+	corrections.Correct(m, s.o.Broker != nil && len(origin.Of(m.Properties)) > 0)
 	if t != nil {
 		if b.room, err = t.Apply(b.room, m); err != nil {
 			b.out = b.out[:len(b.out)-1]
 			return err
 		}
 	}
-	if s.o.CopyAt != nil {
-		m.CopyID = s.o.CopyAt(m.PhysicalOffset)
-	}
-	if s.o.InBroker == "" {
+	m.CopyID = s.o.Edge.CopyAt(m.PhysicalOffset)
+	if s.o.Broker == nil {
 		b.room = duetime.Pin(b.room, m, s.o.DelayLevels, duetime.Store{Opened: s.opened, TimeLeft: s.spool.TimeLeft})
 	} else {
-		b.room = stampRelayed(b.room, m, s.o.InBroker)
+		b.room = stampRelayed(b.room, m, s.o.Broker.ID)
 		b.room = duetime.Finish(b.room, m, s.o.DelayLevels)
 	}
 	b.bytes += len(m.Body) + len(m.Properties)

@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -103,7 +104,7 @@ func TestWhatIsGivenUpIsNotSent(t *testing.T) {
 
 func TestRulesShapeMessagesButNotGapRecords(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
-		s.settings.Rules[0] = Rule{Topics: []string{"t"}, Upstream: "core", Rename: "site-{topic}", Filter: "level > 2",
+		s.settings.Rules[0] = lanerule.Rule{Topics: []string{"t"}, Upstream: "core", Rename: "site-{topic}", Filter: "level > 2",
 			Set: []string{"from={topic}/{property.level}", "none={tag}"}, Remove: []string{"level"}}
 		s.start()
 		s.put("t", "low", 1, "level", "1")
@@ -131,7 +132,7 @@ func TestMessageThatATemplateCannotTakeIsParked(t *testing.T) {
 }
 
 func TestBodyTemplateUnpacksAndQuotes(t *testing.T) {
-	r, err := Rule{Body: `{"at":{time},"tag":{tag|json},"text":{body|json}}`}.compile()
+	r, err := lanerule.Rule{Body: `{"at":{time},"tag":{tag|json},"text":{body|json}}`}.Compile()
 	want(t, "error", err, nil)
 	m := message.Message{StoreTimestamp: 7, SysFlag: message.Compressed | message.CompressionZlib}
 	m.Body, _ = message.Compress(message.CompressionZlib, []byte("a\"\n\xff"))
@@ -142,7 +143,7 @@ func TestBodyTemplateUnpacksAndQuotes(t *testing.T) {
 }
 
 func TestFaultyRulesAreRefused(t *testing.T) {
-	for field, rules := range map[string][]Rule{
+	for field, rules := range map[string][]lanerule.Rule{
 		"filter: ": {{Filter: "a >"}},
 		"rename: ": {{Rename: "{tag}"}, {Rename: "a b"}},
 		"set: ":    {{Set: []string{"a"}}, {Set: []string{"=b"}}, {Set: []string{"a={body}"}}, {Set: []string{"a=1", "a=2"}}},
@@ -150,7 +151,7 @@ func TestFaultyRulesAreRefused(t *testing.T) {
 		"body: ":   {{Body: "{bdy}"}, {Body: "{body|xml}"}},
 	} {
 		for _, r := range rules {
-			if err := r.Check(); err == nil || !strings.HasPrefix(err.Error(), field) {
+			if _, err := r.Compile(); err == nil || !strings.HasPrefix(err.Error(), field) {
 				t.Errorf("%+v: %v", r, err)
 			}
 		}

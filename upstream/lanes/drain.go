@@ -81,10 +81,7 @@ func (d *drain) confirm(ctx context.Context, check func(context.Context) error) 
 }
 
 func (d *drain) undelivered() undelivered.Summary {
-	if d.set.o.Report == nil {
-		return undelivered.Summary{}
-	}
-	_, all := d.set.o.Report()
+	all := d.set.o.Host.Report().Undelivered
 	if time.Since(d.began) > drainGapWait {
 		all = all.Without(undelivered.GapRecord)
 	}

@@ -32,7 +32,7 @@ func (s *Set) sendReport(sched *scheduler, sender *sender, topics []string) time
 	left, _, _ := sched.allowanceLocked()
 	last := sender.contact.lastReportDue
 	sched.mu.Unlock()
-	if to == nil || s.o.Losses == nil || left <= 0 && !last || len(topics) == 0 {
+	if to == nil || s.o.Broker != nil || left <= 0 && !last || len(topics) == 0 {
 		return fleet.MinInterval
 	}
 	figures := s.figures(sched.name)
@@ -100,23 +100,18 @@ func (s *Set) figures(to string) fleet.Figures {
 		}
 	}
 	f.Forwarding, f.ClockAhead = string(worst), s.spool.Clock().Fault().Ahead
-	f.Gaps, f.DeadLetters = s.o.Losses()
-	if s.o.Report != nil {
-		problems, left := s.o.Report()
-		f.Undelivered, f.Backlog = left.Total, f.Backlog+left.Of(undelivered.Orphaned)
-		// A report that arrives was not rejected.
-		problems = slices.DeleteFunc(problems, func(p health.Problem) bool { return p.Kind == reportRejected && p.Subject == to })
-		f.SetProblems(problems)
+	host := s.o.Host.Report()
+	f.Gaps = host.Gaps
+	f.DeadLetters = host.DeadLetters
+	f.Undelivered = host.Undelivered.Total
+	f.Backlog += host.Undelivered.Of(undelivered.Orphaned)
+	// A report that arrives was not rejected.
+	f.SetProblems(slices.DeleteFunc(host.Problems, func(p health.Problem) bool { return p.Kind == reportRejected && p.Subject == to }))
+	f.Commands = fleet.TakesNoCommands
+	if s.o.Sidecar.TakesCommands(to) {
+		f.Commands = fleet.TakesCommands
 	}
-	if s.o.TakesCommands != nil {
-		f.Commands = fleet.TakesNoCommands
-		if s.o.TakesCommands(to) {
-			f.Commands = fleet.TakesCommands
-		}
-	}
-	if s.o.Dropped != nil {
-		f.SetLost(s.o.Dropped())
-	}
+	f.SetLost(s.o.Streams.Dropped())
 	return f
 }
 

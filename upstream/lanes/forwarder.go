@@ -191,7 +191,7 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 	if err := f.prepareLocked(ctx); err != nil {
 		return 0, err
 	}
-	policy, end := f.lane.set.o.Policy(f.queue.Topic()), f.queue.DispatchedMax()
+	policy, end := f.lane.set.o.Streams.Policy(f.queue.Topic()), f.queue.DispatchedMax()
 	ready := end
 	if next := f.nextSpan(mainTrack, end).from; next >= f.due.Load() && next < end && f.openSplit() == nil && f.awaitTick() {
 		ready = next

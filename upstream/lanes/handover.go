@@ -49,9 +49,6 @@ func (r record) replacement(q *spool.Queue, lanes rules, upstreams map[string]Up
 // restoreUnsavedCursors runs at a start. A crash can leave a queue that has been forwarded without a cursor,
 // and then without a handover of its delivery state.
 func (s *Set) restoreUnsavedCursors(rules rules, upstreams map[string]Upstream) {
-	if s.o.Ledger == nil {
-		return
-	}
 	for q := range s.spool.Queues() {
 		lanes := rules.of(q.Topic())
 		for name, r := range s.history.load() {
@@ -62,7 +59,7 @@ func (s *Set) restoreUnsavedCursors(rules rules, upstreams map[string]Upstream) 
 			if lanes.to(name) != nil || slices.ContainsFunc(q.Cursors(), continues) || r.replacement(q, lanes, upstreams) == "" {
 				continue
 			}
-			if n, _ := s.deliveries(name).Note(forward.Source{Topic: q.Topic(), Queue: int(q.ID())}); n.Sent > 0 {
+			if n, _ := s.o.Edge.Ledger(name).Note(forward.Source{Topic: q.Topic(), Queue: int(q.ID())}); n.Sent > 0 {
 				_, _ = s.spool.Cursor(name, q, q.Min()) // fails only if the spool is closed
 			}
 		}
@@ -179,10 +176,10 @@ func (s *Set) moveCursors(h *handover) error {
 			return err
 		}
 	}
-	old := s.deliveries(h.from)
+	old := s.o.Edge.Ledger(h.from)
 	if old != nil {
 		s.divertFailovers(h)
-		s.deliveries(h.to).Inherit(old, chosen)
+		s.o.Edge.Ledger(h.to).Inherit(old, chosen)
 	}
 	err := s.spool.RenameCursors(map[string]string{h.from: h.to, h.from + LiveSuffix: h.to + LiveSuffix}, queues...)
 	if old != nil && err == nil {
@@ -210,7 +207,7 @@ func (s *Set) copySplits(h *handover, q *spool.Queue) error {
 // divertFailovers reports the messages that failover upstreams may have received for the old name.
 func (s *Set) divertFailovers(h *handover) {
 	for _, name := range slices.Sorted(maps.Keys(s.history.load())) {
-		ledger := s.deliveries(name)
+		ledger := s.o.Edge.Ledger(name)
 		for _, c := range h.cursors {
 			for track := range replayTrack {
 				ledger.Divert(forward.Source{Topic: c.Queue().Topic(), Queue: int(c.Queue().ID()), Track: track, For: h.from}, c.Offset())

@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -28,7 +29,7 @@ func (l located) Features() forward.Features { return forward.Features{Destinati
 // only returns settings with one upstream, which leads to f.
 func only(name string, f *far, destination string) Settings {
 	u := Upstream{Name: name, Sender: located{f, destination}, FreshShare: 0.3, Backoff: forward.Backoff{Random: func() float64 { return 0.5 }}}
-	return Settings{[]Rule{{Topics: []string{"*"}, Upstream: name}}, map[string]Upstream{name: u}}
+	return Settings{[]lanerule.Rule{{Topics: []string{"*"}, Upstream: name}}, map[string]Upstream{name: u}}
 }
 
 // wantSent checks the messages that f was sent, duplicates included.
@@ -121,7 +122,7 @@ func TestTransferUnderTrafficAndItsRollBack(t *testing.T) {
 func TestRollBackAfterATransferToARunningLaneSendsNothingOld(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.add("spare")
-		s.settings.Rules = append(s.settings.Rules, Rule{Topics: []string{"*"}, Upstream: "spare"})
+		s.settings.Rules = append(s.settings.Rules, lanerule.Rule{Topics: []string{"*"}, Upstream: "spare"})
 		both := s.settings
 		s.start()
 		s.put("t", "", 10)
@@ -144,11 +145,11 @@ func TestRollBackRemovesOnlyTheCursorsThatTheReloadAdded(t *testing.T) {
 		s.start()
 		s.put("orphaned", "", 2)
 		s.put("t", "", 3)
-		s.settings.Rules = []Rule{{Topics: []string{"t"}, Upstream: "core"}}
+		s.settings.Rules = []lanerule.Rule{{Topics: []string{"t"}, Upstream: "core"}}
 		s.reload()
 		good := Settings{s.settings.Rules, map[string]Upstream{"core": s.settings.Upstreams["core"]}}
 		s.add("added").behave(refusing)
-		s.settings.Rules = []Rule{{Topics: []string{"t", "orphaned"}, Upstream: "core"}, {Topics: []string{"t", "new"}, Upstream: "added"}}
+		s.settings.Rules = []lanerule.Rule{{Topics: []string{"t", "orphaned"}, Upstream: "core"}, {Topics: []string{"t", "new"}, Upstream: "added"}}
 		s.reload()
 		s.put("new", "", 4) // no other lane has it
 		s.RollBack(good)
@@ -173,7 +174,7 @@ func TestAFilterAddedAfterATransferKeepsTheBacklog(t *testing.T) {
 		_, err := s.Transfer("core", "spare")
 		s.must(err)
 		s.add("spare")
-		s.settings.Rules = append(s.settings.Rules, Rule{Topics: []string{"t"}, Upstream: "spare", Filter: "k = 'alarm'"})
+		s.settings.Rules = append(s.settings.Rules, lanerule.Rule{Topics: []string{"t"}, Upstream: "spare", Filter: "k = 'alarm'"})
 		s.reload()
 		s.settings.Rules = s.settings.Rules[1:]
 		delete(s.settings.Upstreams, "core")
@@ -295,7 +296,7 @@ func TestRollBackDuringAPlanLeavesNoOrphan(t *testing.T) {
 		s.start()
 		s.put("t", "", 1)
 		s.add("added")
-		s.settings.Rules = append(s.settings.Rules, Rule{Topics: []string{"*"}, Upstream: "added"})
+		s.settings.Rules = append(s.settings.Rules, lanerule.Rule{Topics: []string{"*"}, Upstream: "added"})
 		s.reload()
 		s.drained()
 
@@ -317,7 +318,7 @@ func TestQueueThatIsMadeDuringARollBackLeavesNoOrphan(t *testing.T) {
 		before := Settings{s.settings.Rules, maps.Clone(s.settings.Upstreams)}
 		s.start()
 		s.add("added").behave(silent)
-		s.settings.Rules = append(s.settings.Rules, Rule{Topics: []string{"*"}, Upstream: "added"})
+		s.settings.Rules = append(s.settings.Rules, lanerule.Rule{Topics: []string{"*"}, Upstream: "added"})
 		s.reload()
 		s.put("t", "", 1)
 

@@ -24,6 +24,7 @@ import (
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -41,7 +42,9 @@ type site struct {
 	fs       segment.FS
 	settings Settings
 	policies map[string]streams.Policy
-	queue    int32 // that put and accept use
+	inForce  map[string]streams.Policy     // since the last start
+	gaveUp   func(m *message.Message) bool // may be nil
+	queue    int32                         // that put and accept use
 	reading  func(reader) reader
 	segment  int  // bytes; a message may have a quarter
 	unpacked bool // each queue has its own files
@@ -63,7 +66,7 @@ type site struct {
 func simulate(t *testing.T, f func(t *testing.T, s *site)) {
 	fixture.Bubble(t, func(t *testing.T) {
 		s := &site{t: t, dir: t.TempDir(), fs: hasty{segment.OS()}, segment: 256 << 10, policies: map[string]streams.Policy{}, stop: func() {},
-			settings: Settings{[]Rule{{Topics: []string{"*"}, Upstream: "core"}}, map[string]Upstream{}}}
+			settings: Settings{[]lanerule.Rule{{Topics: []string{"*"}, Upstream: "core"}}, map[string]Upstream{}}}
 		s.core = s.add("core")
 		defer func() { s.stop() }()
 		f(t, s)
@@ -97,20 +100,25 @@ func (s *site) start() {
 	sp, err := spool.Open(spool.Options{Dir: s.dir, FS: s.fs, SegmentBytes: int64(s.segment), MaxMessageBytes: s.segment / 4,
 		KeepUnread: true, PackQueues: !s.unpacked, MaxAge: time.Hour, Clock: s.clock})
 	s.must(err)
-	log, policies := slog.New(slog.DiscardHandler), maps.Clone(s.policies)
+	log := slog.New(slog.DiscardHandler)
+	s.inForce = maps.Clone(s.policies)
 	s.letters, err = deadletters.Open(deadletters.Options{Dir: filepath.Join(s.dir, "letters"), FS: s.fs, Logger: log, Cursors: sp.Cursors,
-		Send:       func(ctx context.Context, to string, b []message.Message) (int, error) { return s.Resend(ctx, to, b) },
-		SendHeld:   func(ctx context.Context, to string, b []message.Message) (int, error) { return s.SendHeld(ctx, to, b) },
+		Send: func(ctx context.Context, to string, b []message.Message, kind deadletters.Attempt) (int, error) {
+			return s.Resend(ctx, to, b, kind)
+		},
+		MayRetry:   func(string, time.Time) bool { return false },
 		Lost:       func(context.Context, deadletters.Loss) error { return nil },
 		Expendable: func(string) bool { return false }})
 	s.must(err)
-	s.Set, err = New(Options{Settings: s.settings, Dir: filepath.Join(s.dir, "lanes"), FS: s.fs, Streams: s, Letters: s.letters,
-		Reject: s.letters.Reject, LeftoverSpace: s.letters.HasLeftoverSpace,
-		InBroker: s.brokerID, Accepted: func() int64 { return 0 }, Logger: log, Policy: func(topic string) *streams.Policy {
-			p := policies[topic].WithDefaults(1 << 30)
-			p.Name, p.OrderingKey = topic, "k"
-			return &p
-		}}, sp)
+	o := Options{Settings: s.settings, Dir: filepath.Join(s.dir, "lanes"), FS: s.fs, Logger: log, Streams: s, Letters: s.letters, Edge: new(ledgers), Host: quietHost{}}
+	if s.brokerID != "" {
+		o.Broker = &Broker{
+			ID:           s.brokerID,
+			WaitingEdges: func(string) []string { return nil },
+			Period:       func(*spool.Queue, int64, int64) (first, last time.Time) { return first, last },
+		}
+	}
+	s.Set, err = New(o, sp)
 	s.must(err)
 	if s.reading != nil {
 		s.read = s.reading(s.read)
@@ -203,6 +211,41 @@ func (s *site) locked(f func()) {
 	defer s.mu.Unlock()
 	f()
 }
+
+func (s *site) Policy(topic string) *streams.Policy {
+	p := s.inForce[topic].WithDefaults(1 << 30)
+	p.Name = topic
+	p.OrderingKey = "k"
+	return &p
+}
+
+func (s *site) GaveUp(_ string, m *message.Message) bool { return s.gaveUp != nil && s.gaveUp(m) }
+
+func (*site) Age(int64) clock.Age                                   { return clock.Age{} }
+func (*site) Dropped() (int64, time.Time)                           { return 0, time.Time{} }
+func (*site) Undecided(*spool.Queue, int64) bool                    { return false }
+func (*site) Revivals() <-chan struct{}                             { return nil }
+func (*site) Revived(*spool.Queue) []streams.Suspension             { return nil }
+func (*site) SettleRevived(*spool.Queue, streams.Suspension, int64) {}
+
+// ledgers is an Edge whose delivery state is in memory.
+type ledgers struct{ byUpstream sync.Map }
+
+func (l *ledgers) Ledger(upstream string) *forward.Ledger {
+	fresh := forward.NewLedger(forward.LedgerOptions{Edge: "edge", Epoch: "epoch", Upstream: upstream, Logger: slog.New(slog.DiscardHandler)})
+	found, _ := l.byUpstream.LoadOrStore(upstream, fresh)
+	return found.(*forward.Ledger)
+}
+
+func (*ledgers) CopyAt(int64) uint64 { return 0 }
+
+// quietHost has no producers and no problems.
+type quietHost struct{}
+
+func (quietHost) Accepted() int64           { return 0 }
+func (quietHost) HasTopic(string) bool      { return true }
+func (quietHost) Delayed() map[string]int64 { return nil }
+func (quietHost) Report() Report            { return Report{} }
 
 func (s *site) Floor(*spool.Queue) (at int64) {
 	s.locked(func() { at = s.floor })

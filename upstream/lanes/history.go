@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/spool/segment"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 // history durably holds what is known about each upstream name beyond the current settings. Changes need
@@ -154,7 +155,9 @@ func (r record) filterOf(topic string) string {
 	return ""
 }
 
-func (f filterUse) matches(topic string) bool { return (&Rule{Topics: f.Topics}).Matches(topic) }
+func (f filterUse) matches(topic string) bool {
+	return (&lanerule.Rule{Topics: f.Topics}).Matches(topic)
+}
 
 func destinationOf(u Upstream) string { return featuresOf(u).Destination }
 

@@ -15,7 +15,7 @@ import (
 func (e *entry) independent() bool { return e.scheduler.sender.Load().Replays && e.client.ownsQueue() }
 
 func (s *Set) independent(q *spool.Queue) bool {
-	return q != nil && s.o.Independent != nil && s.o.Independent(q)
+	return q != nil && s.o.Sidecar.Independent(q)
 }
 
 func (f *forwarder) ownsQueue() bool { return f.lane.set.independent(f.queue) }

@@ -79,7 +79,7 @@ func (f *forwarder) awaitTick() bool {
 	if k.linger.Load() == 0 {
 		return false
 	}
-	p, batch := f.lane.set.o.Policy(f.queue.Topic()), s.settings.Load().Limit
+	p, batch := f.lane.set.o.Streams.Policy(f.queue.Topic()), s.settings.Load().Limit
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	linger, due := time.Duration(k.linger.Load()), f.due.Load()

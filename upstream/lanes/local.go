@@ -14,11 +14,11 @@ type localEnd struct {
 	upstream string
 }
 
-func (e localEnd) Age(logOffset int64) time.Duration { return e.set.age(logOffset) }
+func (e localEnd) Age(logOffset int64) time.Duration { return e.set.o.Streams.Age(logOffset).Certain }
 
 func (e localEnd) BacklogStart() int64 {
 	s := e.set
-	if s.o.Retained == nil { // only retained values need a closer bound
+	if s.o.Sidecar.Retained() == nil { // only retained values need a closer bound
 		return 0
 	}
 	start := s.spool.Dispatched()
@@ -43,11 +43,12 @@ func (e localEnd) BacklogStart() int64 {
 }
 
 func (e localEnd) Retained() iter.Seq[*message.Message] {
-	if e.set.o.Retained == nil {
+	retained := e.set.o.Sidecar.Retained()
+	if retained == nil {
 		return nil
 	}
 	return func(yield func(*message.Message) bool) {
-		for m := range e.set.o.Retained {
+		for m := range retained {
 			if r := e.set.plan.Load().route(e.upstream, m.Topic); r != nil && r.prepare(m) && !yield(m) {
 				return
 			}
@@ -69,15 +70,8 @@ func (r *route) prepare(m *message.Message) bool {
 	return true
 }
 
-func (s *Set) age(logOffset int64) time.Duration {
-	if s.o.Age == nil {
-		return 0
-	}
-	return s.o.Age(logOffset)
-}
-
 // hasExpired reports whether the Message Expiry Interval of a message is over.
 func (s *Set) hasExpired(m *message.Message) bool {
 	interval := mqttprops.IntervalOf(m.Properties)
-	return interval > 0 && s.age(m.PhysicalOffset) >= interval.Duration()
+	return interval > 0 && s.o.Streams.Age(m.PhysicalOffset).Certain >= interval.Duration()
 }

@@ -143,7 +143,7 @@ func (s *Set) giveUp(ctx context.Context, c *spool.Cursor) (int64, error) {
 		return 0, nil
 	}
 	for _, due := range s.revived(c.Name(), q) { // they have a gap already
-		s.o.Expiry.SettleRevived(q, due, 0)
+		s.o.Streams.SettleRevived(q, due, 0)
 	}
 	gap := streams.Gap{Topic: q.Topic(), Queue: q.ID(), From: c.Offset(), To: q.Max(), Cause: streams.Discarded, Upstream: c.Name()}
 	if gap.Count = at.backlog(gap.To); gap.Count == 0 {

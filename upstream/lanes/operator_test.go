@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -22,7 +23,7 @@ func (s *site) stuck() {
 
 // rename changes the settings to another upstream.
 func (s *site) rename() *far {
-	s.settings = Settings{[]Rule{{Topics: []string{"*"}, Upstream: "new"}}, map[string]Upstream{}}
+	s.settings = Settings{[]lanerule.Rule{{Topics: []string{"*"}, Upstream: "new"}}, map[string]Upstream{}}
 	return s.add("new")
 }
 

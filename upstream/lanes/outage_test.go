@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 func TestHoursOfOutageCostOneProbeAtATimeAndEndByThemselves(t *testing.T) {
@@ -107,7 +108,7 @@ func TestOneFailingTopicHoldsUpNoOther(t *testing.T) {
 			}
 			return taking(b)
 		})
-		s.settings.Rules = append([]Rule{{Topics: []string{"f*"}, Upstream: "core", Rename: "forbidden"}}, s.settings.Rules...)
+		s.settings.Rules = append([]lanerule.Rule{{Topics: []string{"f*"}, Upstream: "core", Rename: "forbidden"}}, s.settings.Rules...)
 		s.start()
 		for i := range 2 * witnesses {
 			s.put(fmt.Sprint("f", i), "", 1)
@@ -155,7 +156,7 @@ func TestFanOutIsIndependentAndNeverAlsoAStandIn(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		other := s.add("other")
 		s.settings.Rules[0].Failover = []string{"other"}
-		s.settings.Rules = append(s.settings.Rules, Rule{Topics: []string{"t"}, Upstream: "other"})
+		s.settings.Rules = append(s.settings.Rules, lanerule.Rule{Topics: []string{"t"}, Upstream: "other"})
 		s.core.behave(refusing)
 		s.start()
 		s.put("t", "", 10)
@@ -170,7 +171,7 @@ func TestFanOutIsIndependentAndNeverAlsoAStandIn(t *testing.T) {
 func TestStandInThatHadALaneTakesNothingForADouble(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		spare := s.alarmsToSpare()
-		s.settings.Rules = []Rule{{Topics: []string{"*"}, Upstream: "core", Failover: []string{"spare"}}}
+		s.settings.Rules = []lanerule.Rule{{Topics: []string{"*"}, Upstream: "core", Failover: []string{"spare"}}}
 		s.reload()
 		s.drained()
 		want(t, "readings", len(spare.of("t", "reading")), 5)
@@ -180,7 +181,7 @@ func TestStandInThatHadALaneTakesNothingForADouble(t *testing.T) {
 // alarmsToSpare starts with the core away, and a second lane whose filter has left out 5 readings.
 func (s *site) alarmsToSpare() *far {
 	spare := s.add("spare")
-	s.settings.Rules = append(s.settings.Rules, Rule{Topics: []string{"t"}, Upstream: "spare", Filter: "k = 'alarm'"})
+	s.settings.Rules = append(s.settings.Rules, lanerule.Rule{Topics: []string{"t"}, Upstream: "spare", Filter: "k = 'alarm'"})
 	s.core.behave(refusing)
 	s.start()
 	s.put("t", "alarm", 1)

@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -208,7 +209,7 @@ func TestTracesGoOnlyToUpstreamsThatHaveTheTopic(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		other := s.add("other")
 		s.tune(func(u *Upstream) { u.Sender = tracing{s.core} })
-		s.settings.Rules = []Rule{{Topics: []string{"t"}, Upstream: "core", Rename: "x-{topic}"}, {Topics: []string{"*"}, Upstream: "other"}}
+		s.settings.Rules = []lanerule.Rule{{Topics: []string{"t"}, Upstream: "core", Rename: "x-{topic}"}, {Topics: []string{"*"}, Upstream: "other"}}
 		s.start()
 		s.put(message.TopicTrace, "", 3)
 		s.drained()

@@ -143,7 +143,7 @@ func (s *Set) Problems() []health.Problem {
 func (s *Set) DismissProblems(subject string) (dismissed int, err error) {
 	dismissed, err = s.timestamps.DismissProblems(subject)
 	for name, sched := range s.plan.Load().schedulers {
-		if (subject == "" || subject == name) && sched.deliveries != nil && sched.deliveries.Dismiss() > 0 {
+		if (subject == "" || subject == name) && sched.deliveries.Dismiss() > 0 {
 			dismissed++
 		}
 	}

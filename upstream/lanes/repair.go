@@ -71,7 +71,7 @@ func (s *Set) repairLosses(ctx context.Context) time.Duration {
 	defer s.operating.Unlock()
 	losses, targets := map[*forwarder][]loss{}, map[*forwarder]int64{}
 	for l, reported := range waiting {
-		n, _ := s.deliveries(l.upstream).Note(l.source)
+		n, _ := s.o.Edge.Ledger(l.upstream).Note(l.source)
 		switch f := s.forwarderOf(l); {
 		case n.LostTo == 0:
 			delete(waiting, l)
@@ -118,7 +118,7 @@ func (s *Set) forwarderOf(l loss) *forwarder {
 // mainTrackChecked reports whether a loss on another track can be repaired now. The repair gives the main
 // track a new epoch, after which a loss of its own would no longer be found.
 func (s *Set) mainTrackChecked(l loss, lost forward.Note, waited time.Duration) bool {
-	main, _ := s.deliveries(cmp.Or(l.source.For, l.upstream)).Note(forward.Source{Topic: l.source.Topic, Queue: l.source.Queue})
+	main, _ := s.o.Edge.Ledger(cmp.Or(l.source.For, l.upstream)).Note(forward.Source{Topic: l.source.Topic, Queue: l.source.Queue})
 	unchecked := main.Site.Broker != "" && main.Site.Store == lost.Site.Store && main.Site.Boot != lost.Site.Boot
 	return waited >= siblingWait && !unchecked || waited >= maxSiblingWait
 }
@@ -137,7 +137,7 @@ func (s *Set) finishRepair(ctx context.Context, f *forwarder, losses []loss, fro
 
 // recordLoss writes a gap record for the lost messages before from, and clears the loss in the ledger.
 func (s *Set) recordLoss(ctx context.Context, l loss, from int64) {
-	ledger := s.deliveries(l.upstream)
+	ledger := s.o.Edge.Ledger(l.upstream)
 	n, _ := ledger.Note(l.source)
 	if to := min(from, n.LostTo); n.LostFrom < to && l.source.Spooled() && !forward.Implicit(l.source.Topic) {
 		gap := streams.Gap{Topic: l.source.Topic, Queue: int32(l.source.Queue), From: n.LostFrom, To: to, Cause: streams.UpstreamLost, Upstream: cmp.Or(l.source.For, l.upstream)}

@@ -96,7 +96,7 @@ func (s *Set) rewind(targets map[*forwarder]int64, finish func(f *forwarder, fro
 		q, name := f.queue, f.lane.upstream
 		if c := cursorOf(q, name); c != nil {
 			cursors[c] = max(from, s.o.Streams.Floor(q), q.Min())
-			if ledger := s.deliveries(name); ledger != nil { // first, because a crash would leave no trace of the old offset
+			if ledger := s.o.Edge.Ledger(name); ledger != nil { // first, because a crash would leave no trace of the old offset
 				ledger.Rewinding(forward.Source{Topic: q.Topic(), Queue: int(q.ID())}, cursors[c], c.Offset())
 			}
 		}
@@ -151,7 +151,7 @@ func (f *forwarder) restartSources(from int64, renew bool) {
 // problem. It returns the number of messages in them.
 func (s *Set) Dismiss(name string) (messages int64, err error) {
 	sched, err := s.scheduler(name)
-	if err != nil || sched.deliveries == nil {
+	if err != nil {
 		return 0, err
 	}
 	return sched.deliveries.Dismiss(), nil

@@ -214,7 +214,7 @@ func (s *Set) Status() Status {
 	overdue, backlog := s.overdue(func(stallAfter time.Duration) time.Duration { return stallAfter }), map[string]int64{}
 	for l, forwarders := range lanes {
 		one := l.status(forwarders, overdue)
-		if one.Backlog == 0 && s.o.HasTopic != nil && !s.o.HasTopic(l.topic) {
+		if one.Backlog == 0 && !s.o.Host.HasTopic(l.topic) {
 			continue
 		}
 		status.Lanes, backlog[l.upstream] = append(status.Lanes, one), backlog[l.upstream]+one.Backlog
@@ -223,7 +223,7 @@ func (s *Set) Status() Status {
 	for _, name := range slices.Sorted(maps.Keys(plan.schedulers)) {
 		u := plan.schedulers[name].status()
 		u.Backlog, u.TransferTo, u.Unreplayable = backlog[name], history[name].Heir, s.unreplayable(plan.schedulers[name].sender.Load().Stats().Ranges)
-		if u.State == Unverified && s.o.Fetches != nil && s.o.Fetches(name) {
+		if u.State == Unverified && s.o.Sidecar.Fetches(name) {
 			u.State = Online
 		}
 		u.Waiting = plan.schedulers[name].waiting(lanes, u.Backlog)

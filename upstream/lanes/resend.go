@@ -8,26 +8,16 @@ import (
 
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
-// Resend makes one attempt with dead letters of one queue, on a track of their own, and returns the fields
-// of a forward.Result. The lane renames and transforms them, and they are scheduled as live
-// data. It must not be called twice at once for one upstream and queue.
-func (s *Set) Resend(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
-	return outcome(s.resend(ctx, name, letters, resendOptions{track: replayTrack}))
-}
-
-// SendHeld is Resend for messages that have waited behind a blocked key or for their due time. No upstream has refused them,
-// so they are rejected only if other messages get through.
-func (s *Set) SendHeld(ctx context.Context, name string, ms []message.Message) (accepted int, err error) {
-	return outcome(s.resend(ctx, name, ms, resendOptions{track: replayTrack, unrefused: true}))
-}
-
-// Retry is Resend for letters that are on trial without an operator's order. Their first refusal ends the attempt.
-func (s *Set) Retry(ctx context.Context, name string, letters []message.Message) (accepted int, err error) {
-	return outcome(s.resend(ctx, name, letters, resendOptions{track: replayTrack, once: true}))
+// Resend is deadletters.Options.Send. The lane renames and transforms the letters, and they are scheduled as live
+// data, on a track of their own. It must not be called twice at once for one upstream and queue.
+func (s *Set) Resend(ctx context.Context, name string, letters []message.Message, kind deadletters.Attempt) (accepted int, err error) {
+	r := s.resend(ctx, name, letters, resendOptions{track: replayTrack, unrefused: kind == deadletters.FirstAttempt, once: kind == deadletters.TrialAttempt})
+	return r.Accepted, r.Err
 }
 
 // resendOptions say how messages go that are not read at a cursor.
@@ -39,8 +29,6 @@ type resendOptions struct {
 }
 
 var errNotWanted = errors.New("the messages are no longer to be sent")
-
-func outcome(r forward.Result) (accepted int, err error) { return r.Accepted, r.Err }
 
 // resend returns the result of the last batch, with the accepted messages of all.
 func (s *Set) resend(ctx context.Context, name string, letters []message.Message, o resendOptions) (r forward.Result) {
@@ -65,7 +53,7 @@ func (s *Set) resend(ctx context.Context, name string, letters []message.Message
 
 func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Message, o resendOptions, probe bool) (result forward.Result) {
 	topic := letters[0].Topic
-	r, policy := s.plan.Load().route(name, topic), s.o.Policy(topic)
+	r, policy := s.plan.Load().route(name, topic), s.o.Streams.Policy(topic)
 	if r == nil {
 		return forward.Result{Err: fmt.Errorf("no route leads from %s to %s; configure one, or use 'sluice upstream transfer'", topic, name)}
 	} else if r.err != nil {
@@ -100,7 +88,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		t.weigh(b.bytes, b.bytes)
 		batch := r.batch(t.owner.source(name, topic, letters[0].QueueID, o.track), policy, b.out)
 		batch.Unrefused, batch.Probe, batch.OwnSeries = o.unrefused, probe, t.entry.independent()
-		batch.Once, batch.KeepsContent = o.once, s.o.Reject != nil && o.track == replayTrack
+		batch.Once, batch.KeepsContent = o.once, o.track == replayTrack
 		batch.KeepKeyOrder = batch.KeepKeyOrder || policy.Order == streams.LatestWins
 		result = t.start(batch).Wait()
 		t.complete(result)

@@ -7,6 +7,7 @@ import (
 	"reflect"
 
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 // A roll-back removes the cursors of a new lane, so that they retain no messages. If the same lane returns, it continues
@@ -28,7 +29,7 @@ func bookmarkKey(r *rule, destination string, q *spool.Queue) string {
 }
 
 // treatsAlike reports whether two rules do the same with a topic that both match.
-func (r Rule) treatsAlike(other Rule) bool {
+func treatsAlike(r, other lanerule.Rule) bool {
 	r.Topics, other.Topics = nil, nil
 	return reflect.DeepEqual(r, other)
 }

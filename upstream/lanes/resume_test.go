@@ -4,17 +4,19 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/sluicemq/sluice/upstream/lanerule"
 )
 
 func TestALaneThatReturnsAfterARollBackContinues(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(s *site, tried *Rule)
+		change func(s *site, tried *lanerule.Rule)
 		sent   int
 	}{
-		"unchanged":       {func(*site, *Rule) {}, 3 + 2},
-		"after a restart": {func(s *site, _ *Rule) { s.stop(); s.start() }, 3 + 2},
-		"corrected":       {func(_ *site, r *Rule) { r.Set = []string{"site=a"} }, 3 + 5},
-		"with other messages at its offsets": {func(s *site, _ *Rule) {
+		"unchanged":       {func(*site, *lanerule.Rule) {}, 3 + 2},
+		"after a restart": {func(s *site, _ *lanerule.Rule) { s.stop(); s.start() }, 3 + 2},
+		"corrected":       {func(_ *site, r *lanerule.Rule) { r.Set = []string{"site=a"} }, 3 + 5},
+		"with other messages at its offsets": {func(s *site, _ *lanerule.Rule) {
 			s.stop()
 			saved := filepath.Join(s.dir, "lanes")
 			s.dir = s.t.TempDir()
@@ -25,17 +27,17 @@ func TestALaneThatReturnsAfterARollBackContinues(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *site) {
-				added, good, tried := s.add("added"), s.settings.Rules, Rule{Topics: []string{"t"}, Upstream: "added"}
+				added, good, tried := s.add("added"), s.settings.Rules, lanerule.Rule{Topics: []string{"t"}, Upstream: "added"}
 				s.start()
 				s.put("t", "", 3)
-				s.settings.Rules = []Rule{good[0], tried}
+				s.settings.Rules = []lanerule.Rule{good[0], tried}
 				s.reload()
 				s.drained()
 				s.settings.Rules = good
 				s.RollBack(s.settings)
 				c.change(s, &tried)
 				s.put("t", "", 2)
-				s.settings.Rules = []Rule{good[0], tried}
+				s.settings.Rules = []lanerule.Rule{good[0], tried}
 				s.reload()
 				s.drained()
 				want(t, "messages sent", int(added.seen().wire/bodyBytes), c.sent)

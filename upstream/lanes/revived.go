@@ -16,23 +16,12 @@ import (
 // Revived messages had expired by a clock that has stepped back since. The cursor has passed them, so they go on a
 // track of their own, as dead letters do. The rest of their queue waits, unless one of them is refused or cannot be read.
 
-// Expiry is what lanes need of streams.Table to follow the clock. The methods are described there.
-type Expiry interface {
-	Undecided(q *spool.Queue, from int64) bool
-	Revivals() <-chan struct{}
-	Revived(q *spool.Queue) []streams.Suspension
-	SettleRevived(q *spool.Queue, done streams.Suspension, arrived int64)
-}
-
 // revivedBatch bounds the revived messages that are read at once.
 var revivedBatch = spool.Limit{Messages: 256, Bytes: 512 << 10}
 
 // revived returns the ranges of q that are due for an upstream, under its present name or a former one.
 func (s *Set) revived(name string, q *spool.Queue) []streams.Suspension {
-	if s.o.Expiry == nil {
-		return nil
-	}
-	return slices.DeleteFunc(s.o.Expiry.Revived(q), func(due streams.Suspension) bool {
+	return slices.DeleteFunc(s.o.Streams.Revived(q), func(due streams.Suspension) bool {
 		inherited := slices.Contains(s.history.load()[name].Formerly, due.Upstream) && cursorOf(q, due.Upstream) == nil
 		return due.Upstream != name && !inherited
 	})
@@ -41,21 +30,18 @@ func (s *Set) revived(name string, q *spool.Queue) []streams.Suspension {
 // awaitsExpiry reports whether the queue must not be forwarded from its cursor just now.
 func (f *forwarder) awaitsExpiry() bool {
 	s := f.lane.set
-	if s.o.Expiry == nil {
-		return false
-	}
-	return s.o.Expiry.Undecided(f.queue, f.cursor.Offset()) || !f.revivalStuck.Load() && len(s.revived(f.lane.upstream, f.queue)) > 0
+	return s.o.Streams.Undecided(f.queue, f.cursor.Offset()) || !f.revivalStuck.Load() && len(s.revived(f.lane.upstream, f.queue)) > 0
 }
 
 // runRevivals gives each upstream a goroutine for as long as it has revived messages, until ctx ends.
 func (s *Set) runRevivals(ctx context.Context) {
 	var group sync.WaitGroup
 	defer group.Wait()
-	for s.o.Expiry != nil {
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.o.Expiry.Revivals():
+		case <-s.o.Streams.Revivals():
 		}
 		for _, sched := range s.plan.Load().schedulers {
 			if !sched.reviving.Swap(true) {
@@ -97,7 +83,7 @@ func (s *Set) sendAllRevived(ctx context.Context, sched *scheduler) {
 // sendRevived makes one attempt with the first messages of a range, and reports whether it has settled any.
 func (f *forwarder) sendRevived(ctx context.Context, r *route, due streams.Suspension) bool {
 	s := f.lane.set
-	if s.o.Expiry.Undecided(f.queue, due.From) {
+	if s.o.Streams.Undecided(f.queue, due.From) {
 		return false
 	}
 	out, to, err := f.readRevived(ctx, r, due)
@@ -113,7 +99,7 @@ func (f *forwarder) sendRevived(ctx context.Context, r *route, due streams.Suspe
 		out[i].QueueOffset += shift
 	}
 	current := func() bool { // the wait for a permit may outlast their ttl
-		return slices.Contains(s.revived(r.Upstream, f.queue), due) && !s.o.Expiry.Undecided(f.queue, due.From)
+		return slices.Contains(s.revived(r.Upstream, f.queue), due) && !s.o.Streams.Undecided(f.queue, due.From)
 	}
 	result := s.resend(ctx, r.Upstream, out, resendOptions{track: revivedTrack, unrefused: true, wanted: current})
 	counts := Counts{Sent: int64(result.Accepted), Forwarded: int64(result.Accepted)}
@@ -123,7 +109,7 @@ func (f *forwarder) sendRevived(ctx context.Context, r *route, due streams.Suspe
 		to = m.QueueOffset
 		rejected := forward.Rejection(result.Err)
 		if rejected != nil {
-			t := &transmission{policy: s.o.Policy(m.Topic)}
+			t := &transmission{policy: s.o.Streams.Policy(m.Topic)}
 			err = f.park(ctx, t, m, rejected)
 			to += int64(len(t.fates))
 			if slices.Contains(t.fates, parked) {
@@ -141,7 +127,7 @@ func (f *forwarder) sendRevived(ctx context.Context, r *route, due streams.Suspe
 	}
 	due.To = to
 	f.lane.count(r.schedulers[0], counts, to-due.From)
-	s.o.Expiry.SettleRevived(f.queue, due, counts.Forwarded)
+	s.o.Streams.SettleRevived(f.queue, due, counts.Forwarded)
 	return true
 }
 
@@ -163,10 +149,10 @@ func (f *forwarder) readRevived(ctx context.Context, r *route, due streams.Suspe
 	if len(b.read) == 0 {
 		return nil, goneTo, err
 	}
-	policy := s.o.Policy(f.queue.Topic())
+	policy := s.o.Streams.Policy(f.queue.Topic())
 	out, to = b.read[:0], due.From+int64(len(b.read))
 	for _, m := range b.read {
-		if !r.wants(m.Properties) || s.o.Commands.Withholds(&m) {
+		if !r.wants(m.Properties) || s.o.Sidecar.Withholds(&m) {
 			continue
 		}
 		taken, err := s.o.Letters.Hold(ctx, r.Upstream, &m, blockingKey(policy, &m))

@@ -2,7 +2,6 @@ package lanes
 
 import (
 	"bytes"
-	"path"
 	"slices"
 	"strings"
 
@@ -31,31 +30,16 @@ func localOnly(properties []byte) bool {
 
 // A rule is a Rule with its texts parsed.
 type rule struct {
-	Rule
+	lanerule.Rule
 	lanerule.Compiled
 
 	formerNames []string // of the upstream, which messages from its downlinks may still carry
-	brokerID    string   // see Options.InBroker
+	brokerID    string   // see Broker.ID
 }
 
-// Check tells what is wrong with the filter or the templates. The error begins with the name of
-// the field, in lower case, and a colon.
-func (r Rule) Check() error {
-	_, err := r.compile()
-	return err
-}
-
-func (r Rule) compile() (*rule, error) {
-	compiled, err := lanerule.Rule(r).Compile()
+func compileRule(r lanerule.Rule) (*rule, error) {
+	compiled, err := r.Compile()
 	return &rule{Rule: r, Compiled: compiled}, err
-}
-
-// Matches tells whether one of the patterns has the topic.
-func (r *Rule) Matches(topic string) bool {
-	return slices.ContainsFunc(r.Topics, func(pattern string) bool {
-		ok, _ := path.Match(pattern, topic)
-		return ok
-	})
 }
 
 // wants tells whether a message with these properties is to be forwarded.
@@ -80,7 +64,7 @@ func (rs rules) of(topic string) (found rules) {
 		switch {
 		case found.to(r.Upstream) != nil, r.brokerID != "" && StaysInBroker(topic):
 		case forward.Implicit(topic):
-			found = append(found, &rule{Rule: Rule{Upstream: r.Upstream, Failover: r.Failover}, brokerID: r.brokerID})
+			found = append(found, &rule{Rule: lanerule.Rule{Upstream: r.Upstream, Failover: r.Failover}, brokerID: r.brokerID})
 		case r.Matches(topic):
 			found = append(found, r)
 		}

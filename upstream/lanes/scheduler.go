@@ -19,7 +19,7 @@ type scheduler struct {
 	name       string
 	log        *slog.Logger
 	quota      *ledger
-	deliveries *forward.Ledger // nil without Options.Ledger
+	deliveries *forward.Ledger
 	settings   atomic.Pointer[Upstream]
 	sender     atomic.Pointer[sender]
 	growing    atomic.Pointer[[]growingBacklog]

@@ -116,7 +116,7 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 		f.queue.Unwatch(&f.watch)
 		f.queue.Watch(f.due.Load(), &f.watch)
 	}
-	t.policy, t.previous, t.settled = f.lane.set.o.Policy(f.queue.Topic()), f.last[track], make(chan struct{})
+	t.policy, t.previous, t.settled = f.lane.set.o.Streams.Policy(f.queue.Topic()), f.last[track], make(chan struct{})
 	t.backlog = t.to-t.from > fewMessages
 	t.limit.Messages = min(t.limit.Messages, cmp.Or(f.roundReach, t.limit.Messages))
 	if t.sender.BatchLimit != nil {
@@ -277,7 +277,7 @@ func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message
 			return local, nil
 		}
 		return filtered, nil
-	case f.lane.set.o.Commands.Withholds(m):
+	case f.lane.set.o.Sidecar.Withholds(m):
 		return filtered, nil
 	case t.sender.MQTT && f.lane.set.hasExpired(m):
 		return expired, nil
@@ -308,7 +308,7 @@ func (f *forwarder) divertLocked(t *transmission) func() {
 	from := [...]int64{f.cursor.Offset(), f.spanFrom(liveTrack, 0, q.DispatchedMax()).from}
 	return func() {
 		for i := range all {
-			if s := all[i].scheduler; s != t.owner && s.deliveries != nil {
+			if s := all[i].scheduler; s != t.owner {
 				for track, offset := range from {
 					s.deliveries.Divert(s.source(name, q.Topic(), q.ID(), track), offset)
 				}
@@ -319,7 +319,6 @@ func (f *forwarder) divertLocked(t *transmission) func() {
 
 // start gives the batch to the sender and frees its memory.
 func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
-	_, bundles := f.lane.set.o.Letters.(bundler)
 	defer b.free()
 	if t.outgoing == 0 {
 		return forward.Result{}
@@ -329,10 +328,9 @@ func (f *forwarder) start(t *transmission, b *buffer) forward.Pending {
 		batch.Peers = func() map[string]bool { return f.lane.set.peers(sharing, r, f.queue.Topic(), at) }
 	}
 	batch.Continues, batch.Probe, batch.Borrowed = t.previous != nil, t.looksAhead, t.borrowed
-	batch.MaySetAside = bundles && t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
-	if o := &f.lane.set.o; o.Reject != nil {
-		batch.KeepsContent, batch.LeftoversFull = true, !o.LeftoverSpace()
-	}
+	batch.MaySetAside = t.policy.Poison != streams.BlockKey && t.policy.Order != streams.LatestWins
+	batch.KeepsContent = true
+	batch.LeftoversFull = !f.lane.set.o.Letters.HasLeftoverSpace()
 	if f.queue.Topic() != message.TopicTrace {
 		batch.OwnSeries = t.entry.independent()
 		batch.MayShorten, batch.Backlog = true, t.backlog

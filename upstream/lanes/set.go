@@ -2,8 +2,6 @@ package lanes
 
 import (
 	"context"
-	"iter"
-	"log/slog"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -11,115 +9,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
-	"github.com/sluicemq/sluice/upstream/forward"
-	"github.com/sluicemq/sluice/upstream/streams"
 	"github.com/sluicemq/sluice/upstream/timestamps"
-	"github.com/sluicemq/sluice/upstream/undelivered"
 )
-
-// Streams is what lanes need of streams.Table, where the methods are described.
-type Streams interface {
-	Floor(q *spool.Queue) int64
-	Passed(q *spool.Queue)
-	Acknowledged(upstream string, q *spool.Queue, from, to int64)
-	Lost(ctx context.Context, gap streams.Gap) error
-	Backlog(q *spool.Queue, from int64) (messages, bytes int64, oldest time.Duration)
-}
-
-// Letters is what lanes need of deadletters.Store, where the methods are described.
-type Letters interface {
-	Park(ctx context.Context, upstream string, m *message.Message, key []byte, reason string) error
-	Concerns(upstream, topic string) bool
-	Hold(ctx context.Context, upstream string, m *message.Message, key []byte) (held bool, err error)
-	Blocked(upstream, topic string) (keys int)
-	Transfer(from, to string) error
-	Discard(ctx context.Context, upstream string) error
-}
-
-// Commands tells which messages are commands whose own time to live is over.
-type Commands interface {
-	Expired(m *message.Message) bool
-	// Withholds is Expired for a message that is about to be sent, and counts it.
-	Withholds(m *message.Message) bool
-}
-
-// noCommands serves a store that has none.
-type noCommands struct{}
-
-func (noCommands) Expired(*message.Message) bool   { return false }
-func (noCommands) Withholds(*message.Message) bool { return false }
-
-// Options configure a Set. FS and the fields after Logger are optional.
-type Options struct {
-	Settings
-	Dir      string     // for the lanes' own files; made when the first is written
-	FS       segment.FS // nil: the operating system's
-	Policy   func(topic string) *streams.Policy
-	Streams  Streams
-	Letters  Letters
-	Accepted func() int64 // messages taken from producers so far
-	Logger   *slog.Logger
-
-	// InBroker is the id under which a broker forwards from its own store, or "" in a sidecar. A broker's retention
-	// can delete unsent messages; see RecordDeletions.
-	InBroker string
-	// WaitingEdges (may be nil) returns the connected edges that a broker has made keep messages for an upstream's routes.
-	WaitingEdges func(upstream string) []string
-	// Handover says that a successor waits for the stop, which then does not wait for an upstream that is down.
-	Handover bool
-	// Ledger returns the ledger that the senders of an upstream use, also for a name that is no longer
-	// configured. Without it, lost messages are not sent again and a rename starts new broker cursors.
-	Ledger func(upstream string) *forward.Ledger
-	// Period (may be nil) returns times between which the messages in [from, to) of a queue were stored, once a broker has
-	// deleted them. Both are zero if that is unknown.
-	Period func(q *spool.Queue, from, to int64) (first, last time.Time)
-	// CopyAt (may be nil) returns the message.Message.CopyID of the record at a log offset.
-	CopyAt func(logOffset int64) uint64
-	// Commands (may be nil) leaves out the commands whose own time to live is over. They count as filtered.
-	Commands Commands
-	// Age returns how long a record has certainly been in the log. Without it, no Message Expiry Interval runs out.
-	Age func(logOffset int64) time.Duration
-	// Retained is mqtt.Door.OwnRetained, or nil without an MQTT input.
-	Retained iter.Seq[*message.Message]
-	// HasTopic (may be nil) is false for a topic that has been deleted, whose lanes the status leaves out.
-	HasTopic func(topic string) bool
-	// Delayed (may be nil) returns, by topic, the number of messages that are not due yet.
-	Delayed func() map[string]int64
-	// Fetches (may be nil) reports whether a downlink gets responses from an upstream.
-	Fetches func(upstream string) bool
-	// TakesCommands (may be nil) reports whether a downlink fetches an upstream's commands.
-	TakesCommands func(upstream string) bool
-	// GaveUp is streams.Table.GaveUp. Without it, a message that was given up just before a crash can look lost.
-	GaveUp func(upstream string, m *message.Message) bool
-	// Expiry holds back messages that may have expired, and brings back those that a wrong clock has expired.
-	Expiry Expiry
-	// DelayLevels apply to records that still have a delay level; nil means RocketMQ's.
-	DelayLevels message.DelayLevels
-	// Defer durably keeps a delayed message that an upstream cannot hold, and sends it when it is due.
-	// Without it, such a message becomes a dead letter.
-	Defer func(ctx context.Context, upstream string, m *message.Message, until time.Time) error
-	// Reject (may be nil) replaces Letters.Park for an upstream's rejections, and needs LeftoverSpace. deadletters.Store has both.
-	Reject        func(ctx context.Context, upstream string, m *message.Message, key []byte, r *forward.RejectedError) error
-	LeftoverSpace func() bool
-	// Barrier returns the offset from which a queue must not be forwarded yet, or math.MaxInt64. It is
-	// called for each batch, and again shortly while it holds messages back.
-	Barrier func(upstream string, q *spool.Queue) int64
-	// Independent reports whether a queue has one series of relayed requests, or those of one edge. It takes no lock.
-	Independent func(q *spool.Queue) bool
-	// Losses returns the sidecar's numbers of gap records and dead letters. Without it, no edge reports are sent.
-	Losses func() (gaps, deadLetters int64)
-	// Dropped is streams.Table.Dropped, for edge reports.
-	Dropped func() (messages int64, newest time.Time)
-	// Report returns the sidecar's problems and undelivered messages, for edge reports and Drain. The caller may
-	// change the list. Without it, only the backlog counts as undelivered.
-	Report func() (health.List, undelivered.Summary)
-}
 
 // A Set forwards each local queue to the upstreams that the rules name, as queues come into being. Its
 // methods may be called concurrently.
@@ -157,11 +52,11 @@ func New(o Options, sp *spool.Spool) (*Set, error) {
 	if o.FS == nil {
 		o.FS = segment.OS()
 	}
-	if o.Commands == nil {
-		o.Commands = noCommands{}
+	if o.Sidecar == nil {
+		o.Sidecar = noSidecar{}
 	}
 	s := &Set{
-		o: o, spool: sp, opened: time.Now(), read: sp.Read, pacer: newPacer(o.Accepted), changed: wake.NewSignal(), due: wake.NewSignal(),
+		o: o, spool: sp, opened: time.Now(), read: sp.Read, pacer: newPacer(o.Host.Accepted), changed: wake.NewSignal(), due: wake.NewSignal(),
 		lanes: map[laneKey]*lane{}, releases: map[string]release{}, retiring: map[laneKey]release{},
 	}
 	s.planner.woken = wake.NewSignal()

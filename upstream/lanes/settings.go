@@ -16,22 +16,8 @@ import (
 
 // Settings are what can change while a Set runs.
 type Settings struct {
-	Rules     []Rule
+	Rules     []lanerule.Rule
 	Upstreams map[string]Upstream // by name
-}
-
-// A Rule sends the topics that match one of its patterns to an upstream. Of the rules of one
-// upstream the first that matches counts; rules of different upstreams all count.
-type Rule struct {
-	Topics   []string // patterns as of path.Match: "*", "plant-*", "orders"
-	Upstream string
-	Failover []string // who stands in for Upstream, the preferred one first
-
-	Rename string   // template of the topic's name upstream; empty: the same
-	Filter string   // SQL92 over the properties; empty: all messages
-	Set    []string // properties to set, each as name=template
-	Remove []string // names of properties to take off
-	Body   string   // template of the body; empty: the same
 }
 
 // An Upstream is a destination of lanes. Its name, not its address, is its identity: the
@@ -103,7 +89,7 @@ func (s Settings) compile() (rules, error) {
 				return nil, fmt.Errorf("route %v: there is no upstream %q", given.Topics, name)
 			}
 		}
-		r, err := given.compile()
+		r, err := compileRule(given)
 		if err != nil {
 			return nil, fmt.Errorf("route %v: %w", given.Topics, err)
 		}

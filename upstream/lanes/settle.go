@@ -157,12 +157,7 @@ func (f *forwarder) acknowledgedBy(e *entry) {
 	}
 }
 
-// A bundler is a Letters that takes many messages at once, and sends them by itself.
-type bundler interface {
-	SetAside(ctx context.Context, upstream string, ms []message.Message) error
-}
-
-// setAside reads the first n outgoing messages again, and hands them to the bundler.
+// setAside reads the first n outgoing messages again, and hands them to the dead letters, which send them by themselves.
 func (f *forwarder) setAside(ctx context.Context, t *transmission, n int) error {
 	if n < t.outgoing {
 		t.cutAfter(n)
@@ -180,7 +175,7 @@ func (f *forwarder) setAside(ctx context.Context, t *transmission, n int) error 
 	if len(b.out) == 0 {
 		return err // messages that are gone are accounted for by the next batch
 	}
-	if err := f.lane.set.o.Letters.(bundler).SetAside(ctx, f.lane.upstream, b.out); err != nil {
+	if err := f.lane.set.o.Letters.SetAside(ctx, f.lane.upstream, b.out); err != nil {
 		return fmt.Errorf("%w at offset %d, within a run of refusals: %w", errPoison, t.from, err)
 	}
 	t.fates = fates[:len(b.read)]
@@ -198,13 +193,13 @@ func (f *forwarder) parkNext(ctx context.Context, t *transmission, rejected *for
 
 // park hands m, the first message without a fate, to the dead letters.
 func (f *forwarder) park(ctx context.Context, t *transmission, m *message.Message, rejected *forward.RejectedError) (err error) {
-	o, fate := &f.lane.set.o, parked
-	if o.Defer != nil && !rejected.NotBefore.IsZero() {
-		fate, err = held, o.Defer(ctx, f.lane.upstream, m, rejected.NotBefore)
-	} else if o.Reject != nil {
-		err = o.Reject(ctx, f.lane.upstream, m, blockingKey(t.policy, m), rejected)
+	letters := f.lane.set.o.Letters
+	fate := parked
+	if rejected.NotBefore.IsZero() {
+		err = letters.Park(ctx, f.lane.upstream, m, blockingKey(t.policy, m), rejected)
 	} else {
-		err = o.Letters.Park(ctx, f.lane.upstream, m, blockingKey(t.policy, m), rejected.Reason)
+		fate = held
+		err = letters.Defer(ctx, f.lane.upstream, m, rejected.NotBefore)
 	}
 	if err != nil {
 		return fmt.Errorf("%w at offset %d, refused with %s: %w", errPoison, m.QueueOffset, redact.Quote(rejected.Reason), err)

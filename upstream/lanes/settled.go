@@ -17,8 +17,8 @@ func (f *forwarder) recordSkips(t *transmission, err error) {
 	if err != nil {
 		skips = t.outgoing < len(t.fates) || !errors.Is(err, forward.ErrUnavailable)
 	}
-	if s := t.owner; s.deliveries != nil && (skips || f.snapshot().live != nil) {
-		s.deliveries.Skip(s.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.from)
+	if skips || f.snapshot().live != nil {
+		t.owner.deliveries.Skip(t.owner.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), t.track), t.from)
 	}
 }
 
@@ -104,7 +104,7 @@ func withoutFailovers(r *route, source forward.Source, from, to int64) (int64, i
 }
 
 func (s *Set) gaveUp(upstream string, m *message.Message) bool {
-	return s.o.GaveUp != nil && s.o.GaveUp(upstream, m) || s.o.Commands.Expired(m)
+	return s.o.Streams.GaveUp(upstream, m) || s.o.Sidecar.Expired(m)
 }
 
 func (s *Set) isLetter(upstream string, m *message.Message) bool {

@@ -49,7 +49,7 @@ func TestDiscardedMessagesAreNotTakenForAcknowledgedOnceTheyAreGone(t *testing.T
 		s.put("t", "", 10)
 		s.drained()
 		s.spool.Queue("t", 0).GiveUp(10)
-		s.o.GaveUp = func(_ string, m *message.Message) bool { return m.Topic == "t" && m.QueueOffset < 7 }
+		s.gaveUp = func(m *message.Message) bool { return m.Topic == "t" && m.QueueOffset < 7 }
 		_, found := s.firstSettled("core", forward.Source{Topic: "t"}, 0, 7)
 		want(t, "an acknowledged message among the discarded ones", found, false)
 		offset, _ := s.firstSettled("core", forward.Source{Topic: "t"}, 0, 10)

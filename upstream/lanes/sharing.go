@@ -21,7 +21,7 @@ func (t *transmission) chooseLedger(r *route) {
 		return
 	}
 	preferred := r.schedulers[0]
-	if preferred == t.entry.scheduler || preferred.deliveries == nil || !sharing.SameTarget(preferred.sender.Load().Destination) {
+	if preferred == t.entry.scheduler || !sharing.SameTarget(preferred.sender.Load().Destination) {
 		return
 	}
 	var store string

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/control"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 // ErrNotBlocked is wrapped when a SkipOrder selects no message that blocks a queue.
@@ -134,7 +135,7 @@ func (all entries) abandon(b *blocker) (mayBeStored bool) {
 	for i := range all {
 		e := &all[i]
 		source := e.scheduler.source(f.lane.upstream, f.queue.Topic(), f.queue.ID(), b.track)
-		if e.scheduler.deliveries == nil || e.scheduler.sender.Load().UseLedger == nil { // nothing shows that it has not
+		if e.scheduler.sender.Load().UseLedger == nil { // nothing shows that it has not
 			mayBeStored = true
 			continue
 		}
@@ -152,8 +153,8 @@ func (f *forwarder) parkBlockerLocked(ctx context.Context, b *blocker, reason st
 		return false, errBlockerGone
 	}
 	set := f.lane.set
-	key := blockingKey(set.o.Policy(f.queue.Topic()), m)
-	return key != nil, set.o.Letters.Park(ctx, f.lane.upstream, m, key, reason)
+	key := blockingKey(set.o.Streams.Policy(f.queue.Topic()), m)
+	return key != nil, set.o.Letters.Park(ctx, f.lane.upstream, m, key, &forward.RejectedError{Reason: reason})
 }
 
 // retryAfterSkip ends all back-offs, and a pause that the server has asked for in its response to the message.

@@ -31,9 +31,7 @@ func (s *Set) stampedSource(upstream, topic string, queue int32, track int) time
 // unsentFrom returns the offset from which no upstream of the route can have a message of an idle source.
 func (r *route) unsentFrom(source forward.Source) (offset int64) {
 	for _, sched := range r.schedulers {
-		if sched.deliveries != nil {
-			offset = max(offset, sched.deliveries.UnsentFrom(source))
-		}
+		offset = max(offset, sched.deliveries.UnsentFrom(source))
 		source.For = r.Upstream // the others are failover upstreams
 	}
 	return offset

@@ -158,6 +158,9 @@ func (t *Table) Follow() {
 // Of returns the stream of a topic.
 func (t *Table) Of(topic string) *Stream { return t.layout.Load().of(topic) }
 
+// Policy returns that of a topic's stream.
+func (t *Table) Policy(topic string) *Policy { return t.Of(topic).Policy() }
+
 // Residence returns how long the record at a log offset has been in the spool, with the time off that the clock shows.
 func (t *Table) Residence(logOffset int64) time.Duration { return t.timeline.Age(logOffset).Longest }
 

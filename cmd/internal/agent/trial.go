@@ -20,6 +20,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -73,7 +74,7 @@ type trial struct {
 // A baseline is the state before the first attempt at a roll-out, whose effects a later one may still see.
 type baseline struct {
 	vitals reload.Vitals
-	lanes  map[string]status.Lane // by health.LaneSubject
+	lanes  map[string]routestatus.Lane // by health.LaneSubject
 }
 
 // failed reports whether a lane was failing. One whose topic has had no message yet shares the state of its upstream.
@@ -87,7 +88,7 @@ func (b *baseline) failed(upstream, topic string) bool {
 }
 
 func (t trial) takeBaseline(ctx context.Context) *baseline {
-	b := &baseline{t.sidecar.Vitals(ctx, t.affects), map[string]status.Lane{}}
+	b := &baseline{t.sidecar.Vitals(ctx, t.affects), map[string]routestatus.Lane{}}
 	for _, l := range t.report.Lanes {
 		b.lanes[health.LaneSubject(l.Upstream, l.Topic)] = l
 	}
@@ -181,7 +182,7 @@ func (t trial) test(ctx context.Context) error {
 }
 
 // changesLane reports whether the overlay adds a lane, or changes what it does.
-func (t trial) changesLane(l status.Lane) bool {
+func (t trial) changesLane(l routestatus.Lane) bool {
 	oldRule, _ := t.oldSettings.LaneRule(l.Upstream, l.Topic)
 	nextRule, _ := t.nextSettings.LaneRule(l.Upstream, l.Topic)
 	return !reflect.DeepEqual(oldRule, nextRule)
@@ -229,7 +230,7 @@ func isDenial(err error) bool { return errcode.ReasonOf(err) == errcode.Denied }
 func isOutage(err error) bool { return errors.As(err, new(health.ProbeError)) }
 
 // loweredLimits returns the rate and the budget that an upstream would get, each only if it is lower than now, and otherwise 0.
-func (t trial) loweredLimits(u *status.Upstream) (rate, budget int64) {
+func (t trial) loweredLimits(u *routestatus.Upstream) (rate, budget int64) {
 	was, is, profile := t.oldSettings.Upstreams[u.Name], t.nextSettings.Upstreams[u.Name], u.Profile
 	if _, stays := is.Profiles[profile]; !stays || is.Profile != was.Profile {
 		profile = is.Profile

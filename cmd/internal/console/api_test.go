@@ -19,6 +19,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/deadletters"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 func startBroker(t *testing.T, settings ...string) visitor {
@@ -202,7 +203,7 @@ func TestDropAllSparesDelayedMessages(t *testing.T) {
 	letters, m := v.node.Sidecar().ConsoleSource().Letters, &message.Message{Topic: "demo", Body: []byte("x")}
 	must(t, letters.Defer(t.Context(), "core", m, time.Now().Add(time.Hour)))
 	m.QueueOffset++
-	must(t, letters.Park(t.Context(), "core", m, nil, "rejected"))
+	must(t, letters.Park(t.Context(), "core", m, nil, &forward.RejectedError{Reason: "rejected"}))
 	v.expect(api+"dead-letters", "", http.StatusOK, `"total":1,`)
 	v.expect(api+"dead-letters/drop", `{"all":true}`, http.StatusOK, `"count":1`)
 	if left, err := letters.List(deadletters.Selection{}); err != nil || len(left) != 1 || left[0].State != deadletters.Delayed {

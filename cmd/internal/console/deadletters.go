@@ -27,7 +27,7 @@ func (r *request) hideUnreadable(letters []deadletters.Letter) {
 	}
 }
 
-func listDeadLetters(r *request, s *source.Sidecar) (any, error) {
+func listDeadLetters(r *request, s *source.Routes) (any, error) {
 	p, err := r.listParams()
 	if err = cmp.Or(r.requireStatus(), err); err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func listDeadLetters(r *request, s *source.Sidecar) (any, error) {
 	})), err
 }
 
-func showDeadLetter(r *request, s *source.Sidecar) (any, error) {
+func showDeadLetter(r *request, s *source.Routes) (any, error) {
 	id, err := parseNumber("id", r.PathValue("id"), 0, math.MaxInt64)
 	if err = cmp.Or(r.requireStatus(), err); err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (c *Console) changeDeadLetters(verb string, change letterChange) handler {
 		if err != nil {
 			return nil, err
 		}
-		return c.withForwarding(func(r *request, s *source.Sidecar) (any, error) {
+		return c.withForwarding(func(r *request, s *source.Routes) (any, error) {
 			count, err := change(r.Context(), s.Letters, selection.IDs)
 			if count > 0 {
 				c.o.Logger.Info("dead letters changed in the console", "action", verb, "count", count, "user", c.userName(r.visitor), "from", r.visitor.Addr.Addr())

@@ -4,7 +4,7 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/downlink"
-	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 func explainProblems(report *monitor.Report) []Problem {
@@ -24,7 +24,7 @@ func explainDownlinks(downlinks []downlink.Status) []Downlink {
 	return explained
 }
 
-func explainRoutes(routes []status.Lane) []Route {
+func explainRoutes(routes []routestatus.Lane) []Route {
 	explained := make([]Route, len(routes))
 	for i, r := range routes {
 		explained[i] = Route{r, health.ExplainError(r.LastError)}

@@ -6,7 +6,9 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 func (c *Console) overview(r *request) (any, error) {
@@ -46,17 +48,17 @@ func (c *Console) brokerOverview(ctx context.Context, b *monitor.Broker) *Broker
 
 func sidecarOverview(r *status.Report) *SidecarOverview {
 	s := &SidecarOverview{
-		Edge: r.Edge, Uptime: r.Uptime, Accepted: r.Accepted, Rejected: r.Refused, Forwarding: forwardingOf(r),
+		Edge: r.Edge, Uptime: r.Uptime, Accepted: r.Accepted, Rejected: r.Refused, Forwarding: forwardingOf(&r.Report),
 		Spool: spoolOf(&r.Spool), Inputs: head(r.Doors), Downlinks: explainDownlinks(head(r.Downlinks)),
 		Streams: head(r.Streams), Notes: r.Notes(),
 	}
 	if r.Replication != nil && len(r.Streams) == 0 { // every serving sidecar has the default stream
-		s.Unavailable = status.NotServing(r.Replication).Error()
+		s.Unavailable = storestatus.NotServing(r.Replication).Error()
 	}
 	return s
 }
 
-func forwardingOf(r *status.Report) Forwarding {
+func forwardingOf(r *routestatus.Report) Forwarding {
 	s := Forwarding{Backlog: r.Backlog, Outlook: r.Outlook, Upstreams: []Upstream{}, Unrouted: r.Unrouted.Messages, Gaps: r.Gaps.Records}
 	for i := range r.Upstreams {
 		u := &r.Upstreams[i]
@@ -72,6 +74,6 @@ func forwardingOf(r *status.Report) Forwarding {
 	return s
 }
 
-func spoolOf(s *status.Spool) Spool {
+func spoolOf(s *storestatus.Spool) Spool {
 	return Spool{Writable: s.Writable, Bytes: s.Bytes, Reserved: s.ReservedBytes, MaxBytes: s.MaxBytes, DiskFree: s.DiskFree}
 }

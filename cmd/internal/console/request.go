@@ -18,7 +18,7 @@ import (
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
-	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 const (
@@ -165,15 +165,15 @@ func (c *Console) checkRequest(w http.ResponseWriter, r *http.Request, method st
 // A store is what topics, messages and groups are read from.
 type store struct {
 	*query.Store
-	lanes func(topics []string) []status.Lane
+	lanes func(topics []string) []routestatus.Lane
 }
 
 func (c *Console) withStore(name string, h func(*request, store) (any, error)) handler {
 	if name == sidecarStore {
-		return c.withSidecar(func(r *request, s *source.Sidecar) (any, error) { return h(r, store{s.Store, s.Lanes}) })
+		return c.withSidecar(func(r *request, s *source.Routes) (any, error) { return h(r, store{s.Store, s.Lanes}) })
 	}
 	return withSlot(c, name, c.o.Broker, func(r *request, b serving.Broker) (any, error) {
-		lanes := func([]string) []status.Lane { return []status.Lane{} }
+		lanes := func([]string) []routestatus.Lane { return []routestatus.Lane{} }
 		if routes := routesOf(b); routes != nil {
 			lanes = routes.Lanes
 		}
@@ -181,12 +181,12 @@ func (c *Console) withStore(name string, h func(*request, store) (any, error)) h
 	})
 }
 
-func (c *Console) withSidecar(h func(*request, *source.Sidecar) (any, error)) handler {
+func (c *Console) withSidecar(h func(*request, *source.Routes) (any, error)) handler {
 	return withSlot(c, sidecarStore, c.o.Sidecar, func(r *request, s serving.Sidecar) (any, error) { return h(r, s.Master.ConsoleSource()) })
 }
 
 // withForwarding is withSidecar, or on a node without a sidecar the same for the routes of its broker.
-func (c *Console) withForwarding(h func(*request, *source.Sidecar) (any, error)) handler {
+func (c *Console) withForwarding(h func(*request, *source.Routes) (any, error)) handler {
 	if slices.Contains(c.o.Roles, sidecarStore) || !slices.Contains(c.o.Roles, brokerStore) {
 		return c.withSidecar(h)
 	}
@@ -203,7 +203,7 @@ func (c *Console) withForwarding(h func(*request, *source.Sidecar) (any, error))
 }
 
 // routesOf returns nil unless the broker is a master that has or has had routes.
-func routesOf(b serving.Broker) *source.Sidecar {
+func routesOf(b serving.Broker) *source.Routes {
 	if b.Router == nil {
 		return nil
 	}

@@ -38,7 +38,7 @@ func (c *Console) replicas(r *request) (any, error) {
 	return c.o.Replicas(), nil
 }
 
-func listGaps(r *request, s *source.Sidecar) (any, error) {
+func listGaps(r *request, s *source.Routes) (any, error) {
 	p, err := r.listParams()
 	// The records are also the messages of a topic.
 	if err = cmp.Or(r.require(protocol.ViewMessageByID, streams.GapTopic, ""), err); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 // listTopics reads queues and forwarders only for the topics of the page.
@@ -42,7 +42,7 @@ func listTopics(r *request, s store) (any, error) {
 }
 
 // summarizeTopic sums up a topic's queues, and those of lanes that belong to it.
-func summarizeTopic(topic *topics.Topic, ranges []protocol.TopicOffset, lanes []status.Lane) Topic {
+func summarizeTopic(topic *topics.Topic, ranges []protocol.TopicOffset, lanes []routestatus.Lane) Topic {
 	t := Topic{Name: topic.Name, System: query.IsSystemTopic(topic), Queues: int(query.QueueCount(topic))}
 	var lastWrite int64
 	for _, q := range ranges {

@@ -7,11 +7,12 @@ import (
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/sidecar/downlink"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/lanes"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -47,13 +48,13 @@ type Node struct {
 
 // Overview is the response to GET overview. A role that the node lacks is left out.
 type Overview struct {
-	Time     time.Time        `json:"time"`
-	Uptime   time.Duration    `json:"uptime_ns"`
-	Status   status.Verdict   `json:"status"`   // the worst of all roles: ok, degraded, standby, refusing or stuck
-	Problems []Problem        `json:"problems"` // the worst first
-	Sidecar  *SidecarOverview `json:"sidecar,omitempty"`
-	Broker   *BrokerOverview  `json:"broker,omitempty"`
-	Namesrv  *NamesrvOverview `json:"namesrv,omitempty"`
+	Time     time.Time           `json:"time"`
+	Uptime   time.Duration       `json:"uptime_ns"`
+	Status   storestatus.Verdict `json:"status"`   // the worst of all roles: ok, degraded, standby, refusing or stuck
+	Problems []Problem           `json:"problems"` // the worst first
+	Sidecar  *SidecarOverview    `json:"sidecar,omitempty"`
+	Broker   *BrokerOverview     `json:"broker,omitempty"`
+	Namesrv  *NamesrvOverview    `json:"namesrv,omitempty"`
 }
 
 // SidecarOverview describes a sidecar. Counters start at 0 when it starts or becomes master.
@@ -77,7 +78,7 @@ type Forwarding struct {
 	Forwarded int64 `json:"forwarded"` // summed over the upstreams, like Backlog
 	Backlog   int64 `json:"backlog"`
 	// Outlook adds backlog_bytes, oldest_age_ns, rate, inflow and drain_ns (null: never at these rates).
-	status.Outlook
+	routestatus.Outlook
 	Upstreams   []Upstream `json:"upstreams"`
 	Unrouted    int64      `json:"unrouted"`     // messages that nothing forwards or reads
 	DeadLetters int        `json:"dead_letters"` // without messages that only wait for their due time
@@ -123,7 +124,7 @@ type Upstream struct {
 	LastAccepted time.Time          `json:"last_accepted,omitzero"`
 	Forwarded    int64              `json:"forwarded"`
 	Backlog      int64              `json:"backlog"`
-	status.Outlook
+	routestatus.Outlook
 }
 
 // A Problem has no code if it only counts further problems.
@@ -140,7 +141,7 @@ type Downlink struct {
 
 // A Route is the status of one topic at one upstream, with its last error explained.
 type Route struct {
-	status.Lane
+	routestatus.Lane
 	Why health.Explanation `json:"why,omitzero"`
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 // slowDisk is the duration of a write or flush from which statistics do not read the log.
@@ -21,15 +21,15 @@ const slowDisk = time.Second
 
 // Broker is the broker's section of a Report.
 type Broker struct {
-	Name   string         `json:"name"`
-	Status status.Verdict `json:"status"`
+	Name   string              `json:"name"`
+	Status storestatus.Verdict `json:"status"`
 	brokerstats.Totals
-	Spool  status.Spool      `json:"spool"`
+	Spool  storestatus.Spool `json:"spool"`
 	Memory []membudget.Usage `json:"memory,omitempty"`
 	// Edges is nil unless the broker is a master that lists edges. Probes leave it out.
 	Edges *fleet.Totals `json:"edges,omitempty"`
 	// Forwarding is nil unless the broker is a master that has or has had routes.
-	Forwarding *status.Report `json:"forwarding,omitempty"`
+	Forwarding *routestatus.Report `json:"forwarding,omitempty"`
 }
 
 // A BrokerSource watches the broker role across role changes, which replace its engine and its spool.
@@ -67,7 +67,7 @@ func (b *BrokerSource) spoolStats() spool.Stats {
 }
 
 // forwarding returns the report on the broker's routes, or nil.
-func (b *BrokerSource) forwarding() (r *status.Report) {
+func (b *BrokerSource) forwarding() (r *routestatus.Report) {
 	b.use(func(part serving.Broker) {
 		if part.Router != nil {
 			r = part.Router.Status()
@@ -104,7 +104,7 @@ func (b *BrokerSource) forwardingErr() (err error) {
 }
 
 // withRoutes returns the problems of a broker's store and those of its routes, whose report repeats some of the former.
-func withRoutes(store health.List, routes *status.Report) health.List {
+func withRoutes(store health.List, routes *routestatus.Report) health.List {
 	if routes == nil {
 		return store
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 // brokerWithRoutes returns a broker whose Router is in use, because its store has a cursor.
@@ -29,7 +29,7 @@ func brokerWithRoutes(t *testing.T) serving.Broker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	router, err := sidecar.NewRouter(sidecar.RouterOptions{Broker: &o}, engine, store)
+	router, err := upstream.NewBrokerRouter(upstream.Settings{}, &o, engine, store)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func (r *Report) writeMetrics(w io.Writer, collectors []func(metrics.Series)) er
 			return err
 		}
 	} else if routes := r.Forwarding(); routes != nil {
-		if err := routes.WriteForwardingMetrics(w); err != nil {
+		if err := routes.WriteMetrics(w); err != nil {
 			return err
 		}
 	}

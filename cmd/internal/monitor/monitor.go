@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/observe/metrics"
+	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/sidecar/status"
 )
 
@@ -135,7 +136,7 @@ func (m *Monitor) readyAsReplica() error {
 	case s.Role != replica.Slave:
 		return m.ready(RoleSidecar)
 	case s.State != replica.Following || s.Problem != "" || !s.InSync && !s.Async:
-		return fmt.Errorf("this slave is not in sync; it is %s: %s", s.State, cmp.Or(s.Problem, status.Size(s.LagBytes)+" behind"))
+		return fmt.Errorf("this slave is not in sync; it is %s: %s", s.State, cmp.Or(s.Problem, units.Size(s.LagBytes)+" behind"))
 	}
 	return m.Progressing()
 }

@@ -125,7 +125,7 @@ func TestMetricReferenceIsCurrent(t *testing.T) {
 func TestScrapeHasEveryDeclaredMetric(t *testing.T) {
 	names := slices.Collect(maps.Keys(scrapeAllRoles(t)))
 	declaration := regexp.MustCompile(`\.(?:Count|Put|Flag|Histogram)\("(\w+)",`)
-	for _, dir := range []string{"cmd/internal/monitor", "internal/observe/brokerstats", "internal/fleet", "internal/fleet/gateway", "internal/observe/health", "sidecar/status"} {
+	for _, dir := range []string{"cmd/internal/monitor", "internal/observe/brokerstats", "internal/fleet", "internal/fleet/gateway", "internal/observe/health", "sidecar/status", "upstream/routestatus"} {
 		files, err := filepath.Glob(filepath.Join("../../..", dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("no sources in %s: %v", dir, err)

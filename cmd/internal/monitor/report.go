@@ -14,8 +14,10 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
 	"github.com/sluicemq/sluice/internal/observe/brokerstats"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/observe/version"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 )
 
 // A Report is the body of GET /v1/status. In JSON the sidecar's fields are at the top level.
@@ -31,12 +33,12 @@ type Report struct {
 
 // Overall describes the whole process.
 type Overall struct {
-	Status   status.Verdict `json:"status"`
-	Reason   string         `json:"reason,omitempty"` // the first of Problems
-	Problems []string       `json:"problems"`
-	Health   health.List    `json:"health"` // the same with codes and fixes
-	Time     time.Time      `json:"time"`
-	Uptime   time.Duration  `json:"uptime_ns"`
+	Status   storestatus.Verdict `json:"status"`
+	Reason   string              `json:"reason,omitempty"` // the first of Problems
+	Problems []string            `json:"problems"`
+	Health   health.List         `json:"health"` // the same with codes and fixes
+	Time     time.Time           `json:"time"`
+	Uptime   time.Duration       `json:"uptime_ns"`
 }
 
 // Sections are the parts of a Report that a sidecar's own report lacks.
@@ -67,11 +69,14 @@ func (r *Report) Replica() *replica.Status {
 }
 
 // Forwarding returns the report of the sidecar or of the broker's routes, or nil.
-func (r *Report) Forwarding() *status.Report {
-	if r.Sidecar == nil && r.Broker != nil {
+func (r *Report) Forwarding() *routestatus.Report {
+	switch {
+	case r.Sidecar != nil:
+		return &r.Sidecar.Report
+	case r.Broker != nil:
 		return r.Broker.Forwarding
 	}
-	return r.Sidecar
+	return nil
 }
 
 // Report reads all roles. The caller must not change the lists of the result.
@@ -90,7 +95,7 @@ func (m *Monitor) report(from *Sources, detail brokerstats.Detail) *Report {
 		routes := from.Broker.forwarding()
 		store.Health = withRoutes(store.Health, routes)
 		verdict, _, _ := store.Health.Summarize()
-		r.Broker = &Broker{Name: from.Broker.name, Status: status.Verdict(verdict), Totals: reading.Totals, Spool: status.Spool(store.Spool), Forwarding: routes}
+		r.Broker = &Broker{Name: from.Broker.name, Status: storestatus.Verdict(verdict), Totals: reading.Totals, Spool: store.Spool, Forwarding: routes}
 		if detail == brokerstats.Lag { // metrics have series of their own
 			r.Broker.Edges = from.Broker.edges()
 		}
@@ -111,7 +116,7 @@ func (m *Monitor) report(from *Sources, detail brokerstats.Detail) *Report {
 		r.Gateway = new(from.Gateway())
 	}
 	verdict, reason, lines := r.Health.Summarize()
-	r.Status, r.Reason, r.Problems = status.Verdict(verdict), reason, lines
+	r.Status, r.Reason, r.Problems = storestatus.Verdict(verdict), reason, lines
 	r.Time, r.Uptime = time.Now().UTC(), time.Since(m.started)
 	return r
 }
@@ -180,8 +185,8 @@ func (r *Report) MarshalJSONTo(e *jsontext.Encoder) error {
 	return jsonv2.MarshalEncode(e, struct {
 		*status.Report
 		Sections
-		Lanes []status.Lane `json:"lanes"` // last, and never null
-	}{r.withSidecar(), r.Sections, append([]status.Lane{}, r.Sidecar.Lanes...)})
+		Lanes []routestatus.Lane `json:"lanes"` // last, and never null
+	}{r.withSidecar(), r.Sections, append([]routestatus.Lane{}, r.Sidecar.Lanes...)})
 }
 
 // UnmarshalJSON implements json.Unmarshaler. It also reads the report of a sidecar's HTTP input, which lists no roles.

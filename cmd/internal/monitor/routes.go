@@ -12,7 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
-	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 )
 
 // Mount adds status, metrics and probes to mux. They do not authenticate callers.
@@ -40,7 +40,7 @@ func (m *Monitor) mountRole(mux *http.ServeMux, path, role string) {
 // serveHealth responds with the report, for which it does not compute the broker's lag.
 func (m *Monitor) serveHealth(w http.ResponseWriter, _ *http.Request) {
 	r, code := m.report(&m.Sources, 0), http.StatusOK
-	if r.Status == status.Stuck {
+	if r.Status == storestatus.Stuck {
 		code = http.StatusServiceUnavailable
 	}
 	_ = r.writeJSON(beginJSON(w, code)) // fails when the client has gone

@@ -8,6 +8,7 @@ import (
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/status"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // agentProcess implements agent.Process.
@@ -18,11 +19,11 @@ func (p agentProcess) SetOverlay(step reload.OverlayStep) (reload.Outcome, error
 }
 
 func (p agentProcess) ForwardingSettings(c *configs.Config) sidecar.Settings {
-	upstreams := map[string]sidecar.Upstream{}
+	upstreams := map[string]lanes.Upstream{}
 	for name, u := range c.Sidecar.Upstreams {
 		upstreams[name] = forwardingOptions(name, u, nil)
 	}
-	return sidecar.Settings{Streams: c.Sidecar.StreamSettings(), Lanes: laneRules(c), Downlinks: downlinkSettings(c), Upstreams: upstreams}
+	return sidecar.Settings{Streams: c.Sidecar.StreamSettings(), Lanes: c.Forwarding().Routes, Downlinks: downlinkSettings(c), Upstreams: upstreams}
 }
 
 func (p agentProcess) Monitor() *status.Monitor { return p.sidecar.Load().Monitor }

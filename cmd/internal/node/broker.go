@@ -15,8 +15,8 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/observe/metrics"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 func (n *Node) openBroker(c *configs.Config) error {
@@ -84,12 +84,12 @@ func (n *Node) newBrokerService(c *configs.Config, o broker.Options, store *spoo
 	return wrappedService{b, n.holdBroker(part)}, nil
 }
 
-func (n *Node) newRouter(c *configs.Config, o *broker.Options, b serving.Broker) (*sidecar.Router, error) {
+func (n *Node) newRouter(c *configs.Config, o *broker.Options, b serving.Broker) (*upstream.BrokerRouter, error) {
 	settings, err := n.routeSettings(c)
 	if err != nil {
 		return nil, err
 	}
-	return sidecar.NewRouter(sidecar.RouterOptions{Settings: settings, Broker: o}, b.Master, b.Spool)
+	return upstream.NewBrokerRouter(settings, o, b.Master, b.Spool)
 }
 
 // holdBroker puts a broker or its standby into the slot and the health registry, and returns the function that runs it.

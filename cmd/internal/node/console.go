@@ -10,8 +10,8 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/observe/version"
-	"github.com/sluicemq/sluice/sidecar/status"
 )
 
 // openConsole creates the console and mounts it on the admin listener.
@@ -25,7 +25,7 @@ func (n *Node) openConsole(c *configs.Config) {
 		Replicas: func() console.Replicas { return n.replicas(replicated) },
 		Unavailable: func(store string) error {
 			if isReplicated && store == replicated {
-				return status.NotServing(new(n.replication.status()))
+				return storestatus.NotServing(new(n.replication.status()))
 			}
 			return errors.New("the node is stopping")
 		},

@@ -13,9 +13,9 @@ import (
 	"github.com/sluicemq/sluice/cmd/nodetest"
 	"github.com/sluicemq/sluice/internal/cluster/controller"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
-	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -144,7 +144,7 @@ func TestSidecarPairWithAWitness(t *testing.T) {
 	second.post("demo", "2")
 
 	witness.Stop() // a master without controllers keeps serving
-	second.awaitControl("/v1/status", fmt.Sprintf(`"status":%q`, status.Degraded), "Raft leader", `"connected":1`)
+	second.awaitControl("/v1/status", fmt.Sprintf(`"status":%q`, storestatus.Degraded), "Raft leader", `"connected":1`)
 	// A Raft election that the first stop has caused can still succeed, and its leader steps down later.
 	second.awaitControl("/metrics", "sluice_ready 1", "sluice_replica_has_raft_leader 0")
 	second.expectHTTP("GET", "/metrics", "", http.StatusOK, "sluice_ready 1")

@@ -10,14 +10,13 @@ import (
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/sidecar"
+	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // A forwarder is the part of a node that has its upstreams: a sidecar, or else the router of a broker.
 type forwarder interface {
-	Settings() sidecar.Settings
-	Check(next sidecar.Settings) (effects []string, err error)
-	Apply(next sidecar.Settings)
-	RollBack(previous sidecar.Settings)
 	Vitals(ctx context.Context, chosen func(upstream string) bool) map[string]error
 	RetryNow()
 }
@@ -33,21 +32,59 @@ func (n *Node) forwarder() forwarder {
 	return nil
 }
 
-// forwarderSettings returns the options that a reload can change. Its senders have not connected yet.
-func (n *Node) forwarderSettings(c *configs.Config) (sidecar.Settings, error) {
-	if c.Has(configs.RoleSidecar) {
-		return n.sidecarSettings(c)
+// A change has the new settings of a forwarder.
+type change interface {
+	Check() (effects []string, err error)
+	Apply()
+	RollBack()
+}
+
+// roleChange is the change of a role whose settings are an S.
+type roleChange[S any] struct {
+	role interface {
+		Check(next S) (effects []string, err error)
+		Apply(next S)
+		RollBack(previous S)
 	}
-	return n.routeSettings(c)
+	settings S
 }
 
-// routeSettings returns the part of forwarderSettings that a broker has too.
-func (n *Node) routeSettings(c *configs.Config) (sidecar.Settings, error) {
+func (c roleChange[S]) Check() ([]string, error) { return c.role.Check(c.settings) }
+func (c roleChange[S]) Apply()                   { c.role.Apply(c.settings) }
+func (c roleChange[S]) RollBack()                { c.role.RollBack(c.settings) }
+
+// changeOf returns the change that gives a forwarder the settings of next, and its upstreams. It reuses the senders
+// for which keep is true.
+func (n *Node) changeOf(f forwarder, next *configs.Config, keep func(name string, s forward.Sender) bool) (change, map[string]lanes.Upstream, error) {
+	routes, err := n.routeSettings(next)
+	if err != nil {
+		return nil, nil, err
+	}
+	reuseSenders := func(current upstream.Settings) {
+		for name, old := range current.Upstreams {
+			if u, ok := routes.Upstreams[name]; ok && keep(name, old.Sender) {
+				u.Sender = old.Sender
+				routes.Upstreams[name] = u
+			}
+		}
+	}
+	if router, ok := f.(*upstream.BrokerRouter); ok {
+		reuseSenders(router.Settings())
+		return roleChange[upstream.Settings]{router, routes}, routes.Upstreams, nil
+	}
+	s := f.(*sidecar.Sidecar)
+	reuseSenders(s.Settings().Settings)
+	settings, err := n.sidecarSettings(next, routes)
+	return roleChange[sidecar.Settings]{s, settings}, routes.Upstreams, err
+}
+
+// routeSettings returns the options of forwarding that both roles have. Its senders have not connected yet.
+func (n *Node) routeSettings(c *configs.Config) (upstream.Settings, error) {
 	upstreams, err := n.newUpstreams(c)
-	return sidecar.Settings{Lanes: laneRules(c), Upstreams: upstreams, DeadLetters: deadLetterSettings(c)}, err
+	return upstream.Settings{Lanes: c.Forwarding().Routes, Upstreams: upstreams, DeadLetters: deadLetterSettings(c)}, err
 }
 
-// changesForwarder reports whether changes, which lead to c, concern forwarderSettings.
+// changesForwarder reports whether changes, which lead to c, concern the forwarder.
 func changesForwarder(c *configs.Config, changes configs.Changes) bool {
 	if c.Has(configs.RoleSidecar) {
 		return changes.Touch(configs.RoleSidecar)
@@ -55,7 +92,7 @@ func changesForwarder(c *configs.Config, changes configs.Changes) bool {
 	return c.Has(configs.RoleBroker) && changes.Touch(c.Forwarding().Keys()...)
 }
 
-// routerCalls are the paths of sidecar.Router.Control.
+// routerCalls are the paths of upstream.BrokerRouter.Control.
 var routerCalls = []string{"/v1/upstreams", "/v1/upstreams/", "/v1/dlq", "/v1/dlq/", "/v1/gaps", "/v1/reconcile"}
 
 // controlRouter passes a control call to the broker's router. A role change interrupts the call.

@@ -13,8 +13,8 @@ import (
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 // Reload reads the configuration and the certificates again, and applies all changes or none. Unlike
@@ -65,31 +65,32 @@ func (t reloadTarget) Check(old, next *configs.Config) (effects []string, err er
 	if _, err := readCredentials(&next.Access); err != nil || s == nil {
 		return nil, err
 	}
-	settings, err := t.nextSettings(s, old, next, configs.Diff(old, next))
+	pending, _, err := t.changeOf(s, next, keptSenders(old, configs.Diff(old, next)))
 	if err != nil {
 		return nil, err
 	}
-	return s.Check(settings)
+	return pending.Check()
 }
 
 // Apply puts next into force. It is atomic because, of the steps that can fail, only the last one
 // changes anything.
 func (t reloadTarget) Apply(old, next *configs.Config) error {
-	return t.apply(old, next, forwarder.Apply)
+	return t.apply(old, next, change.Apply)
 }
 
 // RollBack implements reload.RollBacker.
 func (t reloadTarget) RollBack(failed, good *configs.Config) error {
-	return t.apply(failed, good, forwarder.RollBack)
+	return t.apply(failed, good, change.RollBack)
 }
 
-func (t reloadTarget) apply(old, next *configs.Config, applySettings func(forwarder, sidecar.Settings)) (err error) {
+func (t reloadTarget) apply(old, next *configs.Config, applySettings func(change)) (err error) {
 	s, changes := t.forwarder(), configs.Diff(old, next)
 	forwarderChanged := s != nil && changesForwarder(next, changes)
-	var settings sidecar.Settings
+	var pending change
+	var upstreams map[string]lanes.Upstream
 	var secrets map[string]string
 	if forwarderChanged {
-		if settings, err = t.nextSettings(s, old, next, changes); err != nil {
+		if pending, upstreams, err = t.changeOf(s, next, keptSenders(old, changes)); err != nil {
 			return err
 		}
 		if secrets, err = upstreamSecrets(next); err != nil {
@@ -104,11 +105,11 @@ func (t reloadTarget) apply(old, next *configs.Config, applySettings func(forwar
 	}
 	if forwarderChanged {
 		for name, secret := range secrets {
-			if useSecret := settings.Upstreams[name].Sender.Features().UseSecret; useSecret != nil {
+			if useSecret := upstreams[name].Sender.Features().UseSecret; useSecret != nil {
 				useSecret(secret)
 			}
 		}
-		applySettings(s, settings)
+		applySettings(pending)
 	}
 	t.hostRules.apply(next)
 	t.agent.SetConfig(next)
@@ -160,20 +161,10 @@ func (t reloadTarget) Vitals(ctx context.Context, changes configs.Changes) reloa
 	})
 }
 
-// nextSettings reuses the senders that changes do not affect. A new sender must reconnect and
+// keptSenders selects the senders that changes do not affect. A new sender must reconnect and
 // resend the batch in flight, which an upstream without deduplication then stores twice.
-func (t reloadTarget) nextSettings(s forwarder, old, next *configs.Config, changes configs.Changes) (sidecar.Settings, error) {
-	settings, err := t.forwarderSettings(next)
-	if err != nil {
-		return sidecar.Settings{}, err
-	}
-	for name, current := range s.Settings().Upstreams {
-		if u, ok := settings.Upstreams[name]; ok && keepsSender(old, changes, name, current.Sender) {
-			u.Sender = current.Sender
-			settings.Upstreams[name] = u
-		}
-	}
-	return settings, nil
+func keptSenders(old *configs.Config, changes configs.Changes) func(name string, s forward.Sender) bool {
+	return func(name string, s forward.Sender) bool { return keepsSender(old, changes, name, s) }
 }
 
 // keepsSender reports whether the sender of an upstream outlasts changes. It may outlast a new secret in a file. A secret

@@ -10,7 +10,6 @@ import (
 	"github.com/sluicemq/sluice/cmd/internal/reload"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
-	"github.com/sluicemq/sluice/sidecar"
 )
 
 const (
@@ -60,7 +59,11 @@ func (t replicatedReload) checkForwarder(old, next *configs.Config) ([]string, e
 		if t.node.forwarder() != nil {
 			return t.local.Check(old, next)
 		}
-		settings, err := t.node.forwarderSettings(next)
+		routes, err := t.node.routeSettings(next)
+		if err != nil || !next.Has(configs.RoleSidecar) {
+			return nil, err
+		}
+		settings, err := t.node.sidecarSettings(next, routes)
 		if err != nil || t.standby == nil {
 			return nil, err
 		}
@@ -74,17 +77,17 @@ func (t replicatedReload) checkForwarder(old, next *configs.Config) ([]string, e
 
 // Apply puts next into force.
 func (t replicatedReload) Apply(old, next *configs.Config) error {
-	return t.apply(old, next, forwarder.Apply)
+	return t.apply(old, next, change.Apply)
 }
 
 // RollBack implements reload.RollBacker.
 func (t replicatedReload) RollBack(failed, good *configs.Config) error {
-	return t.apply(failed, good, forwarder.RollBack)
+	return t.apply(failed, good, change.RollBack)
 }
 
 // apply changes the replica first, because a lower min_in_sync may be what the other steps wait for.
 // That cannot be undone, so a later failure is only logged, and the next reload tries again.
-func (t replicatedReload) apply(old, next *configs.Config, applySettings func(forwarder, sidecar.Settings)) error {
+func (t replicatedReload) apply(old, next *configs.Config, applySettings func(change)) error {
 	catchUp := func() error {
 		_, err := t.step(func() ([]string, error) { return nil, t.catchUpLocked(applySettings) })
 		return err
@@ -112,7 +115,7 @@ func (t replicatedReload) apply(old, next *configs.Config, applySettings func(fo
 }
 
 // catchUpLocked gives the running parts the newest configuration.
-func (t replicatedReload) catchUpLocked(applySettings func(forwarder, sidecar.Settings)) error {
+func (t replicatedReload) catchUpLocked(applySettings func(change)) error {
 	next := t.config.Load()
 	if err := t.local.apply(t.applied.WithReplicationOf(next), next, applySettings); err != nil {
 		return err

@@ -24,10 +24,11 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
+	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/edge"
+	"github.com/sluicemq/sluice/upstream/routestatus"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -84,7 +85,7 @@ func TestSidecarStateSurvivesARoleChange(t *testing.T) {
 			if after.Edge != before.Edge || after.DeadLetters.Messages != 1 || after.Replication.Term != 2 {
 				t.Errorf("edge %q (was %q), %d dead letters, term %d", after.Edge, before.Edge, after.DeadLetters.Messages, after.Replication.Term)
 			}
-			if i := slices.IndexFunc(after.Lanes, func(l status.Lane) bool { return l.Topic == "demo" }); i < 0 || after.Lanes[i].Backlog != 2 {
+			if i := slices.IndexFunc(after.Lanes, func(l routestatus.Lane) bool { return l.Topic == "demo" }); i < 0 || after.Lanes[i].Backlog != 2 {
 				t.Errorf("want a backlog of 2 in demo, have %+v", after.Lanes)
 			}
 			var gaps streams.Gaps
@@ -107,7 +108,7 @@ func TestSidecarStateSurvivesARoleChange(t *testing.T) {
 				return err
 			})
 			awaitDrained(t, p.master.Node)
-			var compared sidecar.Reconciliation
+			var compared upstream.Reconciliation
 			p.master.controlJSON("POST", "/v1/reconcile", &compared)
 			for _, q := range compared.Queues {
 				if len(q.Problems)+int(q.Counts[edge.Missing]+q.Counts[edge.Doubled]) > 0 {

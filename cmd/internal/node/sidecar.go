@@ -18,8 +18,8 @@ import (
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
 	"github.com/sluicemq/sluice/upstream/deadletters"
-	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
 func (n *Node) openSidecar(c *configs.Config, inputs *sockets.Set) error {
@@ -76,15 +76,18 @@ func (n *Node) newSidecarService(o sidecar.Options, store *spool.Spool) (replica
 
 func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.Options, error) {
 	s := &c.Sidecar
-	settings, err := n.sidecarSettings(c)
+	routes, err := n.routeSettings(c)
+	if err != nil {
+		return sidecar.Options{}, err
+	}
+	settings, err := n.sidecarSettings(c, routes)
 	if err != nil {
 		return sidecar.Options{}, err
 	}
 	o := sidecar.Options{
 		Dir: StoreDir(c, configs.RoleSidecar), FS: n.options.FS, EdgeID: s.EdgeID,
 		DefaultQueues: int(s.DefaultQueues), MaxMessage: int(s.MaxMessage), Deduplicate: s.Deduplicate,
-		Ingest: settings.Ingest, Streams: settings.Streams, Lanes: settings.Lanes, Upstreams: settings.Upstreams,
-		DeadLetters: settings.DeadLetters, Downlinks: settings.Downlinks,
+		Settings: settings.Settings, Ingest: settings.Ingest, Downlinks: settings.Downlinks,
 		Sockets: inputs, Budget: n.budget.Sidecar, Access: n.auth.control, Logger: n.log.With("role", configs.RoleSidecar),
 		Health: &n.monitor.Health,
 	}
@@ -97,24 +100,12 @@ func (n *Node) sidecarOptions(c *configs.Config, inputs *sockets.Set) (sidecar.O
 	return o, err
 }
 
-// sidecarSettings returns the options that a reload can change. Its senders have not connected yet.
-func (n *Node) sidecarSettings(c *configs.Config) (sidecar.Settings, error) {
-	s, err := n.routeSettings(c)
-	if err != nil {
-		return s, err
-	}
+// sidecarSettings returns the options that a reload can change.
+func (n *Node) sidecarSettings(c *configs.Config, routes upstream.Settings) (s sidecar.Settings, err error) {
+	s.Settings = routes
 	s.Streams, s.MQTT, s.Downlinks = c.Sidecar.StreamSettings(), mqttOptions(&c.Sidecar.Doors.MQTT).Settings, downlinkSettings(c)
 	s.Ingest, err = ingestSettings(c, n.hostRules)
 	return s, err
-}
-
-func laneRules(c *configs.Config) []lanes.Rule {
-	routes := c.Forwarding().Routes
-	rules := make([]lanes.Rule, len(routes))
-	for i, lane := range routes {
-		rules[i] = lanes.Rule(lane)
-	}
-	return rules
 }
 
 func deadLetterSettings(c *configs.Config) deadletters.Settings {

@@ -7,15 +7,14 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/configs"
-	"github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
-func (n *Node) newUpstreams(c *configs.Config) (map[string]sidecar.Upstream, error) {
+func (n *Node) newUpstreams(c *configs.Config) (map[string]lanes.Upstream, error) {
 	s := c.Forwarding()
-	upstreams := map[string]sidecar.Upstream{}
+	upstreams := map[string]lanes.Upstream{}
 	for _, name := range slices.Sorted(maps.Keys(s.Upstreams)) {
 		sender, err := n.newSender(c, name)
 		if err != nil {

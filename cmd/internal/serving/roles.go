@@ -14,13 +14,14 @@ import (
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream"
 )
 
 // Broker is the content of the broker role's slot. It is zero between two roles of a replica.
 type Broker struct {
 	Engine Engine
-	Master *broker.Broker  // Engine, or nil if that is a standby
-	Router *sidecar.Router // nil for a standby, and beside a sidecar
+	Master *broker.Broker         // Engine, or nil if that is a standby
+	Router *upstream.BrokerRouter // nil for a standby, and beside a sidecar
 	Spool  *spool.Spool
 }
 

@@ -13,6 +13,7 @@ import (
 // A comparison walks two versions of a module side by side, from the public declarations to every type that a program
 // can reach. It pairs types by the place where they occur, so packages that share a name are not confused.
 type comparison struct {
+	packages     map[string]*types.Package // of the new version, by path
 	module       string
 	documented   []*types.Package                // the old ones, which the library compares
 	counterparts map[*types.Named][]*types.Named // the new types that occur in place of an old one
@@ -23,6 +24,7 @@ type comparison struct {
 // packages' types, and in type arguments.
 func reachableChanges(before, after *apidiff.Module) []string {
 	c := comparison{module: before.Path, documented: before.Packages, counterparts: map[*types.Named][]*types.Named{}}
+	c.packages = withImports(after.Packages)
 	now := publicDeclarations(after)
 	for name, old := range publicDeclarations(before) {
 		if next, ok := now[name]; ok {
@@ -31,6 +33,18 @@ func reachableChanges(before, after *apidiff.Module) []string {
 	}
 	slices.Sort(c.changes)
 	return slices.Compact(c.changes)
+}
+
+// withImports returns packages and those that they import directly, by path.
+func withImports(packages []*types.Package) map[string]*types.Package {
+	all := map[string]*types.Package{}
+	for _, pkg := range packages {
+		all[pkg.Path()] = pkg
+		for _, imported := range pkg.Imports() {
+			all[imported.Path()] = imported
+		}
+	}
+	return all
 }
 
 func publicDeclarations(module *apidiff.Module) map[string]types.Type {
@@ -89,8 +103,21 @@ func (c *comparison) sameIdentity(old, next *types.TypeName) bool {
 	if old.Pkg() == nil || next.Pkg() == nil { // predeclared
 		return old == next
 	}
+	if c.leftAlias(old, next) {
+		return true
+	}
 	mayBeRenamed := slices.Contains(c.documented, old.Pkg())
 	return old.Pkg().Path() == next.Pkg().Path() && (mayBeRenamed || old.Name() == next.Name())
+}
+
+// leftAlias reports whether a type has moved, and its old name is an alias of the new one.
+func (c *comparison) leftAlias(old, next *types.TypeName) bool {
+	pkg := c.packages[old.Pkg().Path()]
+	if pkg == nil {
+		return false
+	}
+	name, ok := pkg.Scope().Lookup(old.Name()).(*types.TypeName)
+	return ok && name.IsAlias() && types.Unalias(name.Type()) == next.Type()
 }
 
 // pair records that next occurs in place of old, and compares their definitions once.

@@ -1,4 +1,4 @@
-package sidecar
+package upstream
 
 import (
 	"fmt"
@@ -14,9 +14,9 @@ import (
 	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/sidecar/internal/backpressure"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/internal/backpressure"
 )
 
 // measureInterval is the longest time for which a measurement decides about a sidecar's messages.
@@ -25,7 +25,7 @@ const measureInterval = time.Second
 // A backlogWatch serves a broker that deletes unread messages; any other has an unread.Watch. It measures how much of
 // the space the backlogs of routes keep, and makes sidecars wait before that runs out. It is safe for concurrent use.
 type backlogWatch struct {
-	*forwarding
+	*Router
 	broker string
 
 	measuring longlock.Mutex
@@ -46,7 +46,7 @@ type measurement struct {
 // admit returns the response for a sidecar that has to keep a topic's messages, or nil.
 func (w *backlogWatch) admit(topic string) error {
 	if !w.isCurrent(w.latest.Load()) {
-		w.lanes.AddForwarders() // a new topic's backlog counts only once it has cursors
+		w.Lanes.AddForwarders() // a new topic's backlog counts only once it has cursors
 		w.measure()
 	}
 	m := w.latest.Load()
@@ -108,12 +108,12 @@ func (w *backlogWatch) measure() {
 
 // mayWait is false for an orphaned cursor, which nothing would ever move, and for commands and gap records.
 func (w *backlogWatch) mayWait(r backpressure.Route) bool {
-	return slices.Contains(w.lanes.Readers(r.Topic), r.Upstream) && !forward.Implicit(r.Topic) && !lookup.IsCommandTopic(r.Topic)
+	return slices.Contains(w.Lanes.Readers(r.Topic), r.Upstream) && !forward.Implicit(r.Topic) && !lookup.IsCommandTopic(r.Topic)
 }
 
 func (w *backlogWatch) markHalted(routes []backpressure.Route) {
 	halted := map[[2]string]bool{}
-	for _, l := range w.lanes.Status().Lanes {
+	for _, l := range w.Lanes.Status().Lanes {
 		halted[[2]string{l.Upstream, l.Topic}] = l.State.Halts()
 	}
 	for i, r := range routes {

@@ -1,4 +1,4 @@
-package status
+package routestatus
 
 import (
 	"fmt"
@@ -7,14 +7,12 @@ import (
 	"github.com/sluicemq/sluice/internal/text/units"
 )
 
-// Size shows bytes in the largest unit that fits, and less than 0 as unknown.
-func Size(bytes int64) string { return units.Size(bytes) }
-
-func share(bytes, limit int64) string {
+// Share shows bytes as a part of a limit, unless that is 0.
+func Share(bytes, limit int64) string {
 	if limit <= 0 {
-		return Size(bytes)
+		return units.Size(bytes)
 	}
-	return Size(bytes) + " of " + Size(limit)
+	return units.Size(bytes) + " of " + units.Size(limit)
 }
 
 // Span shows the two largest units of a duration.

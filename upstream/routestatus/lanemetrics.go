@@ -1,4 +1,4 @@
-package status
+package routestatus
 
 import (
 	"bufio"
@@ -28,9 +28,9 @@ var laneGauges = []struct {
 
 var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// writeLaneMetrics writes the gauges of lanes and orphans in Prometheus's text format.
-func writeLaneMetrics(w io.Writer, r *Report) error {
-	out := gaugeWriter{Writer: bufio.NewWriterSize(w, writeBuffer)}
+// WriteLaneMetrics writes the gauges of lanes and orphans in Prometheus's text format.
+func (r *Report) WriteLaneMetrics(w io.Writer) error {
+	out := gaugeWriter{Writer: bufio.NewWriterSize(w, 16<<10)}
 	for _, g := range laneGauges {
 		for i := range r.Lanes {
 			l := &r.Lanes[i]

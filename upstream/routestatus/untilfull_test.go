@@ -1,9 +1,10 @@
-package status
+package routestatus
 
 import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/observe/storestatus"
 	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
@@ -25,7 +26,7 @@ func TestTimeUntilFull(t *testing.T) {
 		"the link catches up": {streams.Policy{MaxBytes: capacity}, lanes.Online, 11, never},
 	} {
 		lane := lanes.LaneStatus{Topic: "t", State: c.state, Backlog: 1000, BacklogBytes: 100_000, OldestAge: 100 * time.Second, Rate: c.rate}
-		r := Report{Spool: Spool{BacklogCapacity: capacity}, Streams: []streams.StreamStatus{{
+		r := Report{Spool: storestatus.Spool{BacklogCapacity: capacity}, Streams: []streams.StreamStatus{{
 			MaxBytes: c.policy.MaxBytes, MaxMessages: c.policy.MaxMessages, Messages: 1000, Bytes: 100_000, Oldest: lane.OldestAge,
 		}}}
 		r.addLanes(lanes.Status{Lanes: []lanes.LaneStatus{lane, lane}}, map[string]float64{"t": 10}) // two upstreams share the records

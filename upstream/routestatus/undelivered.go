@@ -1,8 +1,9 @@
-package status
+package routestatus
 
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/undelivered"
@@ -22,17 +23,12 @@ type DelayedTopic struct {
 	Messages  int64
 }
 
-// Remaining returns the undelivered messages. For the report of a release that does not count them, it counts
-// what the other fields show.
+// Remaining returns the undelivered messages. A standby knows of none.
 func (r *Report) Remaining() undelivered.Summary {
-	if r.Undelivered != nil {
-		return *r.Undelivered
+	if r.Undelivered == nil {
+		return undelivered.Summary{}
 	}
-	timer := r.Delayed.Upstream
-	for _, u := range r.DeadLetters.Upstreams {
-		timer -= int64(u.Delayed)
-	}
-	return r.countUndelivered(Upcoming{Delayed: []DelayedTopic{{Upstreams: []string{""}, Messages: timer}}}, r.Unsorted > 0)
+	return *r.Undelivered
 }
 
 // countUndelivered is the definition of "undelivered" in a running sidecar.
@@ -103,18 +99,33 @@ func (r *Report) countDelayed(s *undelivered.Summary, topics []DelayedTopic) {
 }
 
 // undelivered shows nothing while there is only a backlog, which has its own line.
-func (v *View) undelivered(s undelivered.Summary) {
+func (v *View) undelivered(out *strings.Builder, s undelivered.Summary) {
 	if s.Without(undelivered.Backlog, undelivered.Unsorted).Total == 0 {
 		return
 	}
-	fmt.Fprintf(&v.out, "Pending  %d undelivered\n", s.Total)
+	fmt.Fprintf(out, "Pending  %d undelivered\n", s.Total)
 	for _, c := range s.Counts {
-		fmt.Fprintf(&v.out, "         %s: %s\n", c, c.Fix)
+		fmt.Fprintf(out, "         %s: %s\n", c, c.Fix)
 	}
 }
 
 func (s series) undelivered(summary undelivered.Summary) {
 	for _, kind := range undelivered.Kinds() {
 		s.with("kind", string(kind)).Count("undelivered_messages", summary.Of(kind), "Accepted messages that would be lost with the disk, by what they wait for.")
+	}
+}
+
+// Delayed counts the messages that wait in the sidecar for their due time.
+type Delayed struct {
+	Upstream int64 `json:"upstream"`           // not forwarded yet, because an upstream cannot delay messages
+	Local    int64 `json:"local"`              // for local consumers only
+	Unsorted int64 `json:"unsorted,omitempty"` // just stored, and not yet in either count
+}
+
+// addDelayed adds the timer's counts and the delayed messages of the dead-letter store.
+func (r *Report) addDelayed(timer Delayed) {
+	r.Delayed = timer
+	for _, u := range r.DeadLetters.Upstreams {
+		r.Delayed.Upstream += int64(u.Delayed)
 	}
 }

@@ -1,14 +1,14 @@
-package sidecar
+package upstream
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"path"
 	"slices"
 
 	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/protocol/message"
-	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/edge"
@@ -29,36 +29,41 @@ type Reconciliation struct {
 	Queues []edge.Comparison `json:"queues"`
 }
 
-func (s *forwarding) reconcile(r *http.Request) (any, error) {
+func (r *Router) serveReconcile(req *http.Request) (any, error) {
 	var ask ReconcileRequest
-	if err := control.Read(r, &ask); err != nil {
+	if err := control.Read(req, &ask); err != nil {
 		return nil, err
 	}
-	answer := Reconciliation{Edge: s.edge.ID(), Queues: []edge.Comparison{}}
-	for _, c := range s.spool.Cursors() {
-		course, ok := s.lanes.Course(c.Name, c.Topic)
+	return r.Reconcile(req.Context(), ask)
+}
+
+// Reconcile compares the chosen queues with what their upstreams hold.
+func (r *Router) Reconcile(ctx context.Context, ask ReconcileRequest) (Reconciliation, error) {
+	answer := Reconciliation{Edge: r.Edge.ID(), Queues: []edge.Comparison{}}
+	for _, c := range r.spool.Cursors() {
+		course, ok := r.Lanes.Course(c.Name, c.Topic)
 		chosen, _ := path.Match(cmp.Or(ask.Topic, "*"), c.Topic)
 		if !ok || !chosen || cmp.Or(ask.Upstream, c.Name) != c.Name {
 			continue
 		}
-		excuse, err := s.excuses(c, course)
+		excuse, err := r.excuses(c, course)
 		if err != nil {
-			return nil, err
+			return Reconciliation{}, err
 		}
-		answer.Queues = append(answer.Queues, s.edge.Reconcile(r.Context(), edge.Lane{
-			Queue: s.spool.Queue(c.Topic, c.QueueID), Settled: c.Offset, Upstreams: course.Upstreams,
+		answer.Queues = append(answer.Queues, r.Edge.Reconcile(ctx, edge.Lane{
+			Queue: r.spool.Queue(c.Topic, c.QueueID), Settled: c.Offset, Upstreams: course.Upstreams,
 			Topic: course.Topic, Rewrites: course.Rewrites, Excuse: excuse,
 		}, cmp.Or(ask.Last, edge.MaxCompared)))
 	}
 	if len(answer.Queues) == 0 && ask.Upstream+ask.Topic != "" {
-		return nil, control.Errorf(http.StatusBadRequest, "no route has that upstream and topic; 'sluice status' shows the routes")
+		return Reconciliation{}, control.Errorf(http.StatusBadRequest, "no route has that upstream and topic; 'sluice status' shows the routes")
 	}
-	return answer, r.Context().Err()
+	return answer, ctx.Err()
 }
 
 // excuses gathers why a lane has passed messages without sending them.
-func (s *forwarding) excuses(c spool.CursorInfo, course lanes.Course) (func(*message.Message) edge.Verdict, error) {
-	letters, err := s.letters.List(deadletters.Selection{Upstream: c.Name, Topic: c.Topic})
+func (r *Router) excuses(c spool.CursorInfo, course lanes.Course) (func(*message.Message) edge.Verdict, error) {
+	letters, err := r.Letters.List(deadletters.Selection{Upstream: c.Name, Topic: c.Topic})
 	parked := map[int64]bool{}
 	for _, l := range letters {
 		if l.Queue == c.QueueID {
@@ -66,7 +71,7 @@ func (s *forwarding) excuses(c spool.CursorInfo, course lanes.Course) (func(*mes
 		}
 	}
 	bundles := slices.DeleteFunc(letters, func(l deadletters.Letter) bool { return l.More == 0 || l.Queue != c.QueueID })
-	gaps := slices.DeleteFunc(s.streams.Gaps().Gaps, func(g streams.Gap) bool {
+	gaps := slices.DeleteFunc(r.Streams.Gaps().Gaps, func(g streams.Gap) bool {
 		ours := cmp.Or(g.Upstream, c.Name) == c.Name || slices.Contains(course.Formerly, g.Upstream)
 		return g.Former || g.Topic != c.Topic || g.Queue != c.QueueID || g.Group != "" || !ours
 	})
@@ -74,7 +79,7 @@ func (s *forwarding) excuses(c spool.CursorInfo, course lanes.Course) (func(*mes
 		if parked[m.QueueOffset] {
 			return edge.Parked
 		}
-		if !course.Wants(m.Properties) || s.expiry.Expired(expiry.Of(m.Topic, m.PhysicalOffset, m.Properties)) {
+		if !course.Wants(m.Properties) || r.role.Sidecar != nil && r.role.Sidecar.Expired(m) {
 			return edge.Filtered
 		}
 		for i := range bundles {

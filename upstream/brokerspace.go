@@ -1,4 +1,4 @@
-package sidecar
+package upstream
 
 import (
 	"context"
@@ -24,7 +24,7 @@ const deletedSubject = "routes"
 
 // A spaceWatch follows a broker's space for its routes, and reports what a lack of it has deleted.
 type spaceWatch struct {
-	*forwarding
+	*Router
 	backlogs backlogWatch
 	periods  unsentPeriods
 
@@ -38,17 +38,19 @@ type dismissedLosses struct {
 	Messages int64 `json:"messages"` // how many had been deleted in all at the last dismissal
 }
 
-func openSpaceWatch(f *forwarding, o Options) *spaceWatch {
-	w := &spaceWatch{forwarding: f, file: state.NewFileWithDir(o.FS, filepath.Join(o.Dir, "lanes", "dismissed.json"), o.Logger)}
+func openSpaceWatch(r *Router, broker string) *spaceWatch {
+	o := &r.o
+	w := &spaceWatch{Router: r, file: state.NewFileWithDir(o.FS, filepath.Join(o.Dir, "lanes", "dismissed.json"), o.Logger)}
 	saved, err := state.LoadValue[dismissedLosses](w.file)
 	if err != nil {
 		o.Logger.Warn("cannot read which losses were dismissed; reporting all again", "err", err)
 	}
 	w.dismissed.Store(min(saved.Messages, w.deleted()))
-	w.backlogs.forwarding, w.backlogs.broker = f, o.Name
-	w.periods.spool, w.periods.log, w.periods.byQueue = f.spool, o.Logger, map[*spool.Queue][]period{}
+	w.backlogs.Router = r
+	w.backlogs.broker = broker
+	w.periods.spool, w.periods.log, w.periods.byQueue = r.spool, o.Logger, map[*spool.Queue][]period{}
 	w.backlogs.measure()
-	f.spool.HoldBy(w.beforeDeletion)
+	r.spool.HoldBy(w.beforeDeletion)
 	return w
 }
 
@@ -65,10 +67,10 @@ func (w *spaceWatch) run(ctx context.Context) {
 	ticker := w.spool.Activity().NewTicker(measureInterval)
 	defer ticker.Stop()
 	for {
-		w.streams.Follow()
-		w.lanes.RecordDeletions()
-		if len(w.settings.Load().Lanes) > 0 { // without routes, a broker's topics are for consumers
-			w.unrouted.logNew(ctx)
+		w.Streams.Follow()
+		w.Lanes.RecordDeletions()
+		if len(w.Settings().Lanes) > 0 { // without routes, a broker's topics are for consumers
+			w.Unrouted.LogNew(ctx)
 		}
 		w.backlogs.measure()
 		if len(w.backlogs.latest.Load().atRisk()) > 0 {
@@ -84,7 +86,7 @@ func (w *spaceWatch) run(ctx context.Context) {
 }
 
 // deleted returns the messages that a lack of space has cost since the store was created.
-func (w *spaceWatch) deleted() int64 { return w.streams.LostTo(streams.StoreFull) }
+func (w *spaceWatch) deleted() int64 { return w.Streams.LostTo(streams.StoreFull) }
 
 // Problems implements health.Part.
 func (w *spaceWatch) Problems() []health.Problem {
@@ -98,7 +100,7 @@ func (w *spaceWatch) Problems() []health.Problem {
 // periodOf returns the end of a sentence about the latest deleted messages. A sum that an earlier release has not
 // kept up covers too few of them.
 func (w *spaceWatch) periodOf(messages int64) string {
-	p := w.streams.DeletedPeriod()
+	p := w.Streams.DeletedPeriod()
 	if p.Messages < messages || p.StoredFrom.IsZero() {
 		return ""
 	}
@@ -117,6 +119,6 @@ func (w *spaceWatch) DismissProblems(subject string) (dismissed int, err error) 
 		return 0, fmt.Errorf("cannot save the dismissal: %w", err)
 	}
 	w.dismissed.Store(all)
-	_ = w.streams.ResetDeletedPeriod() // otherwise the next period begins too early, which is safe
+	_ = w.Streams.ResetDeletedPeriod() // otherwise the next period begins too early, which is safe
 	return 1, nil
 }

@@ -1,8 +1,9 @@
-package status
+package routestatus
 
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/sluicemq/sluice/upstream/undelivered"
 )
@@ -44,13 +45,13 @@ func sumUnrouted(all []UnroutedTopic) (u Unrouted, names undelivered.UnroutedTop
 	return u, names
 }
 
-func (v *View) unrouted(r *Report) {
+func (v *View) unrouted(out *strings.Builder, r *Report) {
 	var rows [][]any
 	for _, t := range r.Unrouted.Topics {
 		rows = append(rows, []any{t.Topic, t.Messages})
 	}
-	v.table("UNROUTED TOPIC,MESSAGES", rows)
+	v.Table(out, "UNROUTED TOPIC,MESSAGES", rows)
 	if r.Unrouted.Count > len(rows) {
-		fmt.Fprintf(&v.out, "of %d unrouted topics in all\n", r.Unrouted.Count)
+		fmt.Fprintf(out, "of %d unrouted topics in all\n", r.Unrouted.Count)
 	}
 }
