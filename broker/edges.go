@@ -72,6 +72,10 @@ func (h edgeHandlers) report(_ context.Context, c *remoting.Conn, req *protocol.
 	if err := h.table.Report(report, edgePeer(c, req)); err != nil {
 		return nil, protocol.Errorf(protocol.SystemError, "%v", err)
 	}
+	if report.TooOld {
+		h.table.RefuseBatches(c.Context(), report.Edge, edgePeer(c, req))
+		return nil, protocol.Errorf(protocol.SystemError, "%v", fleet.ErrTooOld) // the edge's status shows a remark with this code
+	}
 	resp := handler.Success()
 	resp.Body = fleet.TellTime(h.spool.Clock())
 	return limiterOf(h.table, c).Announce(resp), nil

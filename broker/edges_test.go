@@ -63,13 +63,44 @@ func TestAReportCannotReplaceAnotherUsers(t *testing.T) {
 	})
 }
 
+// report sends a report of the edge site-7.
+func (p *peer) report(version string) *protocol.Command {
+	report := fleet.Report{Edge: "site-7", Figures: fleet.Figures{Version: version}}
+	return p.ask(requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", report.Append(nil)))
+}
+
+func TestAnEdgeThatIsTooOldIsRefusedUntilItsUpgrade(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e := start(t, t.TempDir(), nil)
+		h := e.openLanding("t")
+		rejection := e.report("0.0.2056")
+		e.want(rejection, protocol.SystemError)
+		if rejection.Remark != fleet.ErrTooOld.Error() {
+			t.Errorf("the report gets %q, want %q", rejection.Remark, fleet.ErrTooOld)
+		}
+		e.want(e.ask(protocol.NewRequest(protocol.LandMessages, h, landEntry(0, "", "a"))), protocol.VersionNotSupported)
+		e.want(e.ask(protocol.NewRequest(protocol.OpenLanding, &h.OpenLandingRequest, nil)), protocol.VersionNotSupported)
+		if problems := fleet.Triage(e.edges())[0].Problems; len(problems) != 1 || problems[0].Code != "edge-too-old" {
+			t.Errorf("the edge is listed with %+v, want edge-too-old", problems)
+		}
+
+		e.want(e.report("0.0.2211"), protocol.Success)
+		if next := e.openLanding("t").After; next != 0 {
+			t.Errorf("the cursor is at %d, want 0", next)
+		}
+		if problems := fleet.Triage(e.edges())[0].Problems; len(problems) > 0 {
+			t.Errorf("the upgraded edge is listed with %+v, want no problem", problems)
+		}
+	})
+}
+
 func TestInvalidEdgeReportsAreRejected(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e := start(t, t.TempDir(), nil)
 		valid := (&fleet.Report{Edge: "site-7"}).Append(nil)
 		for _, req := range []*protocol.Command{
 			requestWith(protocol.ReportEdge, fleet.FieldTopic, "../t", valid),
-			requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", valid[:len(valid)-2]), // an older release lacks the last byte
+			requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", valid[:10]),
 			requestWith(protocol.ReportEdge, fleet.FieldTopic, "t", (&fleet.Report{Edge: "\x1b[2J"}).Append(nil)),
 			requestWith(protocol.AnnounceEdge, fleet.FieldEdge, "\x1b[2J", []byte("GAAAAAAAAAAA")),
 			requestWith(protocol.AnnounceEdge, fleet.FieldEdge, "site-7", valid[:3]),

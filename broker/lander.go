@@ -67,6 +67,9 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 		return nil, err
 	}
 	l.edges.Touch(hostID(c, h.Edge), edgePeer(c, req))
+	if err := l.checkRelease(c, req, h); err != nil {
+		return nil, err
+	}
 	if err := limiterOf(l.edges, c).Check(); err != nil { // before the edge uploads a batch
 		return nil, err
 	}
@@ -97,6 +100,11 @@ func (l *lander) open(ctx context.Context, c *remoting.Conn, req *protocol.Comma
 		resp.AddField("bname", l.brokerName)
 	}
 	return resp, nil
+}
+
+// checkRelease returns an error if a request comes from an edge that is too old.
+func (l *lander) checkRelease(c *remoting.Conn, req *protocol.Command, h *protocol.OpenLandingRequest) error {
+	return l.edges.CheckRelease(hostID(c, h.Edge), func() fleet.Peer { return edgePeer(c, req) })
 }
 
 func edgeQueueOf(c *remoting.Conn, h *protocol.OpenLandingRequest) edgeQueue {

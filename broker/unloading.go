@@ -40,6 +40,9 @@ func (u *unloading) run() (err error) {
 	if u.last.Cursor, err = cursorOf(u.conn, u.req, &h.OpenLandingRequest); err != nil {
 		return err
 	}
+	if err := u.checkRelease(u.conn, u.req, &h.OpenLandingRequest); err != nil {
+		return err
+	}
 	topic, queueID, err := u.admit([]byte(h.Topic), []byte(message.TopicAutoCreate), h.QueueID, 0, false)
 	if err != nil {
 		return err

@@ -119,16 +119,12 @@ func (r *edgeRole) updateCommand(send, receive []string) string {
 	return command
 }
 
-// checkTags lists a pull that asks for a tag which is, or has become, the address of another edge, or for the
-// placeholder that older releases take literally.
+// checkTags lists a pull that asks for a tag which is, or has become, the address of another edge.
 func (r *edgeRole) checkTags(req *protocol.Command) {
 	topic, _ := req.Fields.Get("topic")
 	subscription, _ := req.Fields.Get("subscription")
 	for tag := range bytes.SplitSeq(subscription, []byte("||")) {
 		tag = bytes.TrimSpace(tag)
-		if string(tag) == "{edge}" {
-			r.denials.note("the tag {edge}, so it misses the commands for its id", "Upgrade it, or write its id in its downlink's tags. Then send those commands again.")
-		}
 		if r.control.isForAnother(r.edge, topic, tag) {
 			r.denials.note("the tag "+string(tag)+", which is another edge's id", "Use a tag that is no edge's id, in its downlink and in the commands.")
 		}

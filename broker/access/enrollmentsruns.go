@@ -28,10 +28,9 @@ func sameEnrollment(a, b *enroll.Identity) bool {
 }
 
 // areRivals reports whether two identities are known to be different runs of one edge. Two enrollments of one
-// token are too, except in a pair of f62e4ff.
+// token are too.
 func areRivals(a, b *enroll.Identity) bool {
-	oneEdge := sameEnrollment(a, b) || a.Token == b.Token && a.NamesRun() && b.NamesRun()
-	return oneEdge && a.Run != b.Run && a.Run != "" && b.Run != ""
+	return a.Token == b.Token && a.Run != b.Run && a.Run != "" && b.Run != ""
 }
 
 // claim takes a step of a gateway, and returns the run that holds the enrollment here.

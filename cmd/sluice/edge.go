@@ -16,7 +16,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/cargo"
 )
 
-var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers, sidecars and older Sluice brokers have none; " +
+var errNoFleet = errors.New("no broker keeps a list of edges: Apache's brokers and sidecars have none; " +
 	"point --namesrv at a Sluice core, or run 'sluice status' on each edge")
 
 const edgeStates = "online, unreported, disconnected, stopped, quiet or refused"

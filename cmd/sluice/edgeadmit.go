@@ -99,10 +99,7 @@ func (a *admission) decide(ctx context.Context, c *client.Client, applicant *enr
 	if standing == (enroll.Standing{}) {
 		return nil, err
 	}
-	id, unfit := applicant.NewIdentity(a.Edge, a.rescue, standing)
-	if unfit != nil {
-		return nil, unfit
-	}
+	id := applicant.NewIdentity(a.Edge, a.rescue, standing)
 	a.Edge, a.Rescues, a.Evicts = id.Edge, id.Rescues, id.Edge == wanted && standing.Held
 	switch {
 	case a.Evicts && err != nil:

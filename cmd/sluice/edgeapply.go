@@ -73,9 +73,6 @@ Exit codes: 0 all connected edges that allow it have the file; 1 the roll-out ha
 			if err != nil {
 				return err
 			}
-			if f.rollout.Excludes() && view.older {
-				return errors.New("a master runs an older release, which would ignore a pattern with !; upgrade it, or list the edges")
-			}
 			edges := view.edgesOf(&f.rollout)
 			for _, pattern := range f.rollout.Edges {
 				ids, excludes := strings.CutPrefix(pattern, enroll.Except)

@@ -41,7 +41,7 @@ func (f *rolloutFlags) preview(ctx context.Context, c *client.Client, edges []fl
 	calls.SetLimit(previewsAtOnce)
 	for i, e := range edges {
 		p := &previews[i]
-		p.Edge, p.Unchecked = e.ID, f.rollout.Skips(&e)
+		p.Edge, p.Unchecked = e.ID, e.Unmanaged()
 		if p.Unchecked != "" {
 			continue
 		}

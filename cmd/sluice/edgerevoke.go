@@ -45,9 +45,9 @@ are added later.`,
 			return err
 		}
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			stored, shared, err := revokeEverywhere(ctx, c, revocation)
+			stored, err := revokeEverywhere(ctx, c, revocation)
 			switch {
-			case err != nil && !shared:
+			case err != nil && len(stored) == 0:
 				return err
 			case len(stored) == 0:
 				return fmt.Errorf("%s has not joined this core; if the core was restored, add --force; for an edge with a password, use 'sluice user delete'", name)
@@ -90,9 +90,8 @@ func retireIfForgotten(ctx context.Context, c *client.Client, id string, user *c
 	return err
 }
 
-// revokeEverywhere returns the name servers and masters that have stored a revocation, whether gateways can fetch it
-// from one of them, and the failures of masters.
-func revokeEverywhere(ctx context.Context, c *client.Client, r enroll.Revocation) (stored []string, shared bool, err error) {
+// revokeEverywhere returns the name servers and masters that have stored a revocation, and the failures of masters.
+func revokeEverywhere(ctx context.Context, c *client.Client, r enroll.Revocation) (stored []string, err error) {
 	body, _ := json.Marshal(r) // strings cannot fail
 	revokeAt := func(addr string) error {
 		call := fleet.Caller(func(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
@@ -105,7 +104,7 @@ func revokeEverywhere(ctx context.Context, c *client.Client, r enroll.Revocation
 			return fmt.Errorf("broker %s: %w", addr, err)
 		}
 		if result.Found {
-			stored, shared = append(stored, addr), shared || result.Shared
+			stored = append(stored, addr)
 		}
 		return nil
 	}
@@ -113,7 +112,7 @@ func revokeEverywhere(ctx context.Context, c *client.Client, r enroll.Revocation
 		_ = revokeAt(addr) // one that shares a process with a slave cannot store it
 	}
 	err = new(where).each(ctx, c, revokeAt)
-	return stored, shared, err
+	return stored, err
 }
 
 // revocationOf reads an edge id or a token. name does not reveal the token.

@@ -29,7 +29,6 @@ type fleetView struct {
 	edges    []fleet.Edge
 	rollouts fleet.Rollouts
 	busy     bool // a wave is running
-	older    bool // see fleet.RolloutList.Finishes
 }
 
 // viewFleet fails only if no master responds, and otherwise writes a warning about those that do not.
@@ -42,7 +41,6 @@ func viewFleet(ctx context.Context, c *client.Client, warnings io.Writer) (v fle
 	succeeded, failure := eachFleet(ctx, c, &where{}, func(call fleet.Caller) error {
 		list, err := call.Rollouts(ctx, "")
 		v.rollouts, v.busy = v.rollouts.Merge(list.Rollouts), v.busy || list.Busy
-		v.older = v.older || err == nil && !list.Finishes
 		return err
 	})
 	if err = cmp.Or(failure, err); err != nil && succeeded > 0 && len(v.edges) > 0 {
@@ -90,8 +88,9 @@ func (f *rolloutFlags) follow(ctx context.Context, c *client.Client, first fleet
 func (f *rolloutFlags) conclude(p fleet.Progress, edges []fleet.Edge) error {
 	skipped, managed := map[string][]string{}, false
 	for _, e := range edges {
-		managed = managed || e.Unmanaged() == ""
-		if why := p.Skips(&e); why != "" {
+		why := e.Unmanaged()
+		managed = managed || why == ""
+		if why != "" {
 			skipped[why] = append(skipped[why], e.ID)
 		}
 	}
@@ -127,7 +126,7 @@ func newEdgeRollouts(s streams) *cobra.Command {
 		Long: `List the roll-outs, the newest first. With a VERSION or its number, print that roll-out's file.
 
 An edge is pending while it waits for its wave or tests the file. It is skipped if it does not allow overlays, or
-if its release lacks a key of the file. The counts are those of today, so a replaced roll-out has no edge done.
+if its release is too old. The counts are those of today, so a replaced roll-out has no edge done.
 'sluice edge list' shows the version of each edge.`,
 		Example: "  sluice edge rollouts -c core.yaml\n  sluice edge rollouts 7 > shops.yaml",
 		Args:    cobra.MaximumNArgs(1),

@@ -208,7 +208,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Edge {{ $labels.edge }} has lost messages. Run 'sluice gaps' there."
-      # Edges of earlier releases report a core that is short of space as an outage.
+      # An edge may report a core that is short of space as an outage.
       - alert: SluiceEdgesAreFailing
         expr: >-
           sluice_fleet_problem_edges{level="failing",code!~"quiet|new-loss"} > 0

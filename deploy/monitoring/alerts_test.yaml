@@ -166,7 +166,7 @@ tests:
         exp_alerts:
           - exp_labels: {code: store-full, level: failing, severity: critical}
             exp_annotations: {summary: "Some edges report store-full. See 'sluice edge list'."}
-  - name: a core that makes its edges wait raises one alert, also with edges of an earlier release
+  - name: a core that makes its edges wait raises one alert, also with edges that report an outage
     interval: 1m
     input_series:
       - {series: 'sluice_problems{instance="a",code="edges-waiting",severity="degraded"}', values: '1x70'}

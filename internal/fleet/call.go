@@ -19,7 +19,7 @@ import (
 // A Mode is what an edge allows its core: the value of sidecar.remote.
 type Mode string
 
-// The modes. An older release reports none.
+// The modes.
 const (
 	Off    Mode = "off"
 	Read   Mode = "read"

@@ -71,7 +71,7 @@ func (f *operatedFleet) changeEdge() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	image, hasImage := f.images[id]
-	next := &modelEdge{Config: Config{Remembers: f.random.IntN(5) > 0}, master: f.random.IntN(2)}
+	next := &modelEdge{master: f.random.IntN(2)}
 	switch e := f.edges[id]; {
 	case e == nil && f.edges[other] != nil && action < 4:
 		f.t.Log(id, "is a clone of", other)
@@ -99,7 +99,7 @@ func (f *operatedFleet) pin(lost []decided) {
 	for _, d := range lost {
 		for _, id := range d.ids {
 			e := f.edges[id]
-			followed := e != nil && e.Remembers && !e.offline && e.Failed == "" && !f.listed(id).ConfigHeld
+			followed := e != nil && !e.offline && e.Failed == "" && !f.listed(id).ConfigHeld
 			if followed && !f.masters[0].manager.Rollouts().get(d.Version).Stopped() {
 				f.pinned[id] = e.Version
 			}
@@ -182,7 +182,7 @@ func (f *operatedFleet) checkAtRest() {
 		case slices.Contains(codes, codeConfigUnknown):
 			right = f.restored
 		case slices.Contains(codes, codeRolloutFailed):
-			right = chosen.Stopped() || !works || !e.Remembers || f.masters[0].manager.Rollouts().stoppedFor(id) != nil
+			right = chosen.Stopped() || !works || f.masters[0].manager.Rollouts().stoppedFor(id) != nil
 		case slices.Contains(codes, codeConfigBehind):
 			right = chosen.Stopped()
 		}

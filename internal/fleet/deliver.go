@@ -56,7 +56,7 @@ func (m *Manager) deliver(ctx context.Context, id string, v Version, ordered boo
 			heard, has, poll = time.Now(), outcome.Config, outcome.Trial != ""
 			m.table.withReported(id, func(e *entry) { e.setConfig(has) })
 		}
-		switch _, by := m.Rollouts().dueOrder(id, has); {
+		switch _, by := m.Rollouts().orderFor(id, has); {
 		case !due, by == nil && !poll && has.Failed != v:
 			return
 		case err == nil && has.Failed == v:
@@ -72,12 +72,12 @@ func (m *Manager) deliver(ctx context.Context, id string, v Version, ordered boo
 func (m *Manager) ask(ctx context.Context, id string, v Version, has Config, poll bool) (o Outcome, due bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*TrialPoll)
 	defer cancel()
-	switch order, by := m.Rollouts().dueOrder(id, has); {
+	switch order, by := m.Rollouts().orderFor(id, has); {
 	case poll:
 		err = Transport(m.table.Call).Do(ctx, Call{Edge: id, Method: http.MethodGet, Path: OverlayRoute}, nil, &o)
 	case order.Rollout == v:
 		now := lastOrder{rollout: v, circumstances: m.circumstances(id, order.Text)}
-		if has.Remembers && has.Failed == v && !by.stopsAt(id) {
+		if has.Failed == v && !by.stopsAt(id) {
 			m.table.withReported(id, func(e *entry) { order.Retry = !e.ordered.equals(now) })
 		}
 		err = Transport(m.table.Call).Do(ctx, Call{Edge: id, Method: http.MethodPost, Path: OverlayRoute, User: by.User}, order, &o)

@@ -1,10 +1,6 @@
 package fleet
 
-import (
-	"cmp"
-
-	"github.com/sluicemq/sluice/internal/text/keynames"
-)
+import "cmp"
 
 // The roll-outs say which overlay each id should have. The functions here compare that with what an edge reports. They
 // are pure, so an edge that returns, joins, was restored or has changed its id needs no rule of its own.
@@ -54,7 +50,7 @@ func (all Rollouts) overrules(has Config, r *Rollout) bool {
 	if last.Rollout != "" && all.get(last.Rollout) == nil {
 		return r.Version == "" || !last.precedes(r)
 	}
-	// An edge that keeps no decision shows a roll-back only by having left a newer version for an older one.
+	// An overlay that was saved without a decision shows a roll-back only by having left a newer version for an older one.
 	return has.Decision.Rollout == "" && r.Version == has.Previous && has.Previous.number() > has.Version.number()
 }
 
@@ -66,7 +62,7 @@ func (all Rollouts) orderFor(edge string, has Config) (Order, *Rollout) {
 	switch {
 	case by != nil && !all.overrules(has, by):
 		order.AllowDrop, order.Text = by.AllowDrop, to.Text
-	case by == nil && has.Remembers && newest.Undoes != "" && has.Decision.precedes(newest):
+	case by == nil && newest.Undoes != "" && has.Decision.precedes(newest):
 		by = newest // the edge has never had that file, and must not get it from a restored core
 	default:
 		return Order{}, nil
@@ -75,26 +71,6 @@ func (all Rollouts) orderFor(edge string, has Config) (Order, *Rollout) {
 		newest = by
 	}
 	order.Rollout = by.Version
-	if has.Remembers {
-		order.Decision = Decision{newest.Version, newest.Time.Unix()}
-	}
+	order.Decision = Decision{newest.Version, newest.Time.Unix()}
 	return order, by
-}
-
-// dueOrder is orderFor, but skips an edge whose release lacks a key of the file. The edge gets it after its upgrade.
-func (all Rollouts) dueOrder(edge string, has Config) (Order, *Rollout) {
-	order, by := all.orderFor(edge, has)
-	if has.lacks(order.Text) != "" {
-		return Order{}, nil
-	}
-	return order, by
-}
-
-// lacks returns the keys of a file that the edge's release does not have, or "".
-func (c Config) lacks(text string) string {
-	if c.Remembers {
-		return ""
-	}
-	_, keys := keynames.CutNewer(text)
-	return keys
 }

@@ -22,11 +22,10 @@ type State string
 // The states of an edge.
 const (
 	Online State = "online" // its reports arrive
-	// Unreported is an edge that is in contact without a recent report: it is an older release, has used up
+	// Unreported is an edge that is in contact without a recent report: it has used up
 	// its daily budget, reports to another broker, or has not reported since this broker started.
 	Unreported State = "unreported"
-	// Disconnected is an edge whose last session has closed without notice, or that has left a call unanswered. An
-	// older release never gives notice.
+	// Disconnected is an edge whose last session has closed without notice, or that has left a call unanswered.
 	Disconnected State = "disconnected"
 	Stopped      State = "stopped" // it has announced a clean shutdown, and its last session has closed
 	Quiet        State = "quiet"   // no request has arrived for too long; it replaces the two states above
@@ -89,6 +88,7 @@ type Edge struct {
 }
 
 // Figures are an edge's own statistics at the time of a report. They cover all its upstreams.
+// A saved list may have the shorter reports of earlier releases, which lack some or all of the fields from Status on.
 type Figures struct {
 	Version     string        `json:"version"`
 	Forwarding  string        `json:"forwarding"`           // the worst state of its lanes, such as "throttled"
@@ -98,12 +98,11 @@ type Figures struct {
 	Gaps        int64         `json:"gaps"`                 // gap records since its store was created
 	DeadLetters int64         `json:"dead_letters"`         // stored now
 	Interval    time.Duration `json:"interval_ns"`          // until its next report, at most
-	Status      string        `json:"status,omitempty"`     // as 'sluice status' shows it; empty for an older release
+	Status      string        `json:"status,omitempty"`     // as 'sluice status' shows it
 	Problem     string        `json:"problem,omitempty"`    // the code of its worst problem
 	// Undelivered counts the accepted messages that would be lost with the edge's disk, of any kind.
-	// For an older release it is Backlog plus DeadLetters.
 	Undelivered int64 `json:"undelivered"`
-	// Lost counts the messages in its gap records, except superseded ones. An older release has no LossMark, and no count.
+	// Lost counts the messages in its gap records, except superseded ones.
 	Lost     int64    `json:"lost,omitempty"`
 	LossMark LossMark `json:"loss_mark,omitempty"`
 	// OtherProblems has the codes of its next worst problems other than notices, separated by spaces.
@@ -116,9 +115,12 @@ type Figures struct {
 	ClockAhead time.Duration `json:"clock_ahead_ns,omitempty"`
 
 	Commands CommandUse `json:"commands,omitempty"`
+
+	// TooOld is set by a broker that refuses the edge for its release. It reads no field from Status on. See tooold.go.
+	TooOld bool `json:"too_old,omitempty"`
 }
 
-// A CommandUse says whether an edge has a downlink for the topic commands. It is empty for an older release.
+// A CommandUse says whether an edge has a downlink for the topic commands. It is empty if that is unknown.
 type CommandUse string
 
 // The values of a CommandUse.
@@ -144,8 +146,8 @@ func (f *Figures) SetProblems(problems health.List) {
 	f.Problem, f.OtherProblems, _ = strings.Cut(strings.Join(codes, " "), " ")
 }
 
-// complete sets the figure that the JSON of an older broker lacks.
-func (f *Figures) complete() {
+// estimateUndelivered sets Undelivered for a report that lacks it.
+func (f *Figures) estimateUndelivered() {
 	f.Undelivered = cmp.Or(f.Undelivered, min(f.Backlog+f.DeadLetters, maxCount))
 }
 

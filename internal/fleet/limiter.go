@@ -82,7 +82,7 @@ func (l *Limiter) Check() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if debt := l.debtLocked(); debt.Seconds()*float64(l.rate) > maxDebt {
-		return protocol.Errorf(protocol.SystemBusy, "edge %s is far over its rate; upgrade it, or run at the core: sluice edge update %[1]s --rate 0", l.edge)
+		return protocol.Errorf(protocol.SystemBusy, "edge %s is far over its rate; to lift the limit, run at the core: sluice edge update %[1]s --rate 0", l.edge)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 type LossMark int64
 
 const (
-	unknownLoss LossMark = iota // from an older release
+	unknownLoss LossMark = iota // the report has no mark
 	noLoss                      // there is no recent record
 	firstLossMark
 	maxLossMark = 1<<21 - 1 // three bytes in a report

@@ -74,11 +74,10 @@ func (p *Progress) counterOf(all Rollouts, e *Edge) *int {
 	if e.Figures != nil {
 		has = e.Config
 	}
-	order, by := all.orderFor(e.ID, has)
-	goesBackToNewerKeys := e.Figures != nil && by == p.Rollout && has.lacks(order.Text) != ""
+	_, by := all.orderFor(e.ID, has)
 	awaitsUndo := p.Undoes != "" && (has.Trial == p.Undoes || has.Version == p.Undoes)
 	switch {
-	case p.Skips(e) != "", goesBackToNewerKeys:
+	case e.Unmanaged() != "":
 		return &p.Skipped
 	case has.Version == p.Version, p.Undoes != "" && !awaitsUndo && (has.Version == "" || all.get(has.Version) != nil):
 		return &p.Done
@@ -120,11 +119,9 @@ func (all Rollouts) describe(e *Edge) {
 		e.ConfigFailure = e.describeFailure(stopped)
 	case by != nil && by.Version != "" && has.Failed == by.Version:
 		e.ConfigFailure = e.describeFailure(by)
-	case e.Figures == nil, e.Remote != Manage, has.Trial != "", e.ConfigHeld: // the label or another problem says it
+	case e.Figures == nil, e.TooOld, e.Remote != Manage, has.Trial != "", e.ConfigHeld: // the label or another problem says it
 	case chosen.Stop != nil && chosen.Version != has.Version:
 		e.ConfigBehind = fmt.Sprintf("%s, which was stopped at edge %s", chosen.Version, chosen.Stop.Edge)
-	case by != nil && has.lacks(chosen.Text) != "":
-		e.ConfigBehind = fmt.Sprintf("%s, which it gets after an upgrade, because its release lacks %s", chosen.Version, has.lacks(chosen.Text))
 	case by != nil:
 		e.ConfigBehind = cmp.Or(string(chosen.Version), "its own file") + ", which it gets in a wave while it is connected"
 	}
@@ -166,28 +163,14 @@ func (all Rollouts) collectStopped(s metrics.Series, edges []Edge) {
 // Unmanaged returns why an edge takes no overlay, or "" if it does or has not reported yet.
 func (e *Edge) Unmanaged() string {
 	switch {
-	case e.Figures != nil && e.Remote == "":
-		return "too old for this, or its broker is"
+	case e.Figures != nil && (e.TooOld || e.Remote == ""):
+		return "too old"
 	case e.Rights == nil:
 		return "not joined with a token"
 	case e.Figures != nil && e.Remote != Manage:
 		return "sidecar.remote is " + string(e.Remote)
 	}
 	return ""
-}
-
-// Skips returns why a roll-out leaves out an edge that it matches, or "".
-func (r *Rollout) Skips(e *Edge) string {
-	if why := e.Unmanaged(); why != "" || e.Figures == nil {
-		return why
-	}
-	keys := e.Config.lacks(r.Text)
-	// An edge that has gone back by a release keeps its overlay. A preview has no version.
-	hasIt := r.Version != "" && e.Config.Version == r.Version
-	if keys == "" || hasIt {
-		return ""
-	}
-	return "its release lacks " + keys
 }
 
 // Explain returns the error of a call to the edge, or the reason why no call can reach it.
@@ -203,7 +186,7 @@ func (e *Edge) configLabel() string {
 	switch {
 	case e.Figures == nil:
 		return "-"
-	case e.Remote == "":
+	case e.TooOld, e.Remote == "":
 		return "too old"
 	case e.Remote != Manage:
 		return "remote: " + string(e.Remote)
@@ -215,11 +198,7 @@ func (e *Edge) configLabel() string {
 
 func (e *Edge) configProblems() (found []Problem) {
 	if e.ConfigFailure != "" {
-		failed := reasonFor(codeRolloutFailed).with(" %s", e.ConfigFailure)
-		if e.Figures != nil && !e.Config.Remembers {
-			failed.Fix = "Remove the cause or correct the file, and run 'sluice edge apply' again. Or run 'sluice edge rollback'."
-		}
-		found = append(found, failed)
+		found = append(found, reasonFor(codeRolloutFailed).with(" %s", e.ConfigFailure))
 	}
 	if e.ConfigHeld || e.Figures != nil && e.Config.Version != "" && !e.ConfigKnown {
 		found = append(found, reasonFor(codeConfigUnknown))

@@ -3,6 +3,8 @@ package fleet
 import (
 	"slices"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/observe/version"
 )
 
 // A Level says how urgently an edge needs its operator.
@@ -36,6 +38,7 @@ const (
 	codeConfigUnknown = "config-unknown"
 	codeConfigBehind  = "config-behind"
 	codeAwaited       = "never-reported"
+	codeTooOld        = "edge-too-old"
 	codeHalted        = "forwarding-halted"
 	codeOldBacklog    = "old-backlog"
 	codeClonesInTurn  = "clones-take-turns"
@@ -78,6 +81,7 @@ var reasons = []Problem{
 	{"upstream-offline", Failing, "Cannot forward: an upstream or a topic is unavailable", "Check the upstream, and that its topics exist and are permitted. 'sluice status --edge ID' has the error."},
 	{"upstream-stalled", Failing, "Cannot forward: an upstream acknowledges nothing", "Check the edge's link and the upstream's status. 'sluice status --edge ID' has the error."},
 	{"message-waiting", Failing, "Cannot forward a queue: an upstream does not accept its first message", askEdge},
+	{codeTooOld, Failing, "Is refused: its release is before " + version.OldestPeer, "Upgrade Sluice on the edge. Its messages wait in its spool."},
 	{codeHalted, Failing, "Cannot forward", askEdge},
 	{codeQuiet, Failing, "No contact", "Check its power, link and credentials. If it is retired, run 'sluice edge forget'."},
 

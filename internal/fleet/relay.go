@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 
@@ -30,11 +29,8 @@ func (t *Table) Call(ctx context.Context, c Call) (Response, error) {
 }
 
 func (t *Table) callConnected(ctx context.Context, c Call) (Response, error) {
-	conn, tooOld := t.probe(ctx, c.Edge)
-	switch {
-	case conn == nil && tooOld:
-		return Refusal(http.StatusNotImplemented, "edge %s is too old for calls from the core; upgrade it, or run the command on the edge", c.Edge), nil
-	case conn == nil:
+	conn := t.probe(ctx, c.Edge)
+	if conn == nil {
 		return Refusal(statusOffline, "edge %.64s is offline", c.Edge), nil
 	}
 	r, err := conn.Send(ctx, c)
@@ -46,7 +42,7 @@ func (t *Table) callConnected(ctx context.Context, c Call) (Response, error) {
 
 // probe returns the first connection on which an edge responds to an empty call. Without that check, a change could
 // wait in a dead link, and take effect long after its command has failed. The list of edges follows the result.
-func (t *Table) probe(ctx context.Context, edge string) (conn Caller, tooOld bool) {
+func (t *Table) probe(ctx context.Context, edge string) Caller {
 	began := time.Since(t.opened)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -59,20 +55,17 @@ func (t *Table) probe(ctx context.Context, edge string) (conn Caller, tooOld boo
 	for _, conn := range conns {
 		go func() { results <- result{conn, conn.Probe(ctx)} }()
 	}
-	tooOld, silent := len(conns) > 0, len(conns) > 0
 	for range conns {
 		r := <-results
 		if r.err == nil {
 			t.KeepAlive(edge, Peer{})
-			return r.conn, false
+			return r.conn
 		}
-		tooOld = tooOld && errors.Is(r.err, ErrUnsupported)
-		silent = silent && !errors.Is(r.err, ErrUnsupported)
 	}
-	if silent && ctx.Err() == nil && time.Since(t.opened)-began >= probeTimeout {
+	if len(conns) > 0 && ctx.Err() == nil && time.Since(t.opened)-began >= probeTimeout {
 		t.noteUnanswered(edge, began)
 	}
-	return nil, tooOld
+	return nil
 }
 
 func (t *Table) connections(edge string) []Caller {

@@ -78,9 +78,7 @@ func (r *Report) Append(b []byte) []byte {
 	}
 	b = append(append(b, byte(len(others))), others...)
 	b = r.appendClock(r.appendRemote(b))
-	if code := slices.Index(commandUses, r.Commands); code > 0 || r.Config.Remembers {
-		b = append(b, byte(max(code, 0)))
-	}
+	b = append(b, byte(max(slices.Index(commandUses, r.Commands), 0)))
 	if r.Config.Remembers {
 		decision := r.Config.Decision
 		b = appendCount(append(append(b, byte(len(decision.Rollout))), decision.Rollout...), decision.At)
@@ -102,13 +100,8 @@ func (r *Report) appendRemote(b []byte) []byte {
 }
 
 func (d *decoder) remote() (mode Mode, c Config) {
-	if len(d.rest) == 0 {
-		return "", c
-	}
-	code := int(d.byte())
-	if code&^configBit < len(modes) {
-		mode = modes[code&^configBit]
-	}
+	code := d.byte()
+	mode = valueOf(modes, code&^configBit)
 	if code&configBit != 0 {
 		c = Config{Version: Version(d.text()), Previous: Version(d.text()), Trial: Version(d.text()), Failed: Version(d.text())}
 	}
@@ -120,6 +113,7 @@ func appendCount(b []byte, n int64) []byte {
 }
 
 // ParseReport decodes a report from an untrusted edge. It ignores trailing bytes, which later releases may add.
+// The report of an edge that is too old is no error; see Figures.TooOld.
 func ParseReport(body []byte) (Report, error) {
 	if len(body) > maxReportBytes {
 		return Report{}, fmt.Errorf("invalid edge report: it has %d bytes, the limit is %d", len(body), maxReportBytes)
@@ -134,28 +128,12 @@ func ParseReport(body []byte) (Report, error) {
 	}
 	r.Interval, r.Backlog, r.OldestAge = d.seconds(maxInterval), d.number(maxCount), d.seconds(maxAge)
 	r.Gaps, r.DeadLetters = d.number(maxCount), d.number(maxCount)
-	if len(d.rest) > 0 { // older releases end here
-		if code := int(d.byte()); code < len(statuses) {
-			r.Status = statuses[code]
-		}
-		r.Problem = d.text()
+	if d.err == nil && !d.details(&r.Figures) {
+		r.Figures = r.tooOldFigures()
 	}
-	r.Undelivered = min(r.Backlog+r.DeadLetters, maxCount)
-	if len(d.rest) > 0 {
-		r.Undelivered = d.number(maxCount)
-	}
-	if len(d.rest) > 0 {
-		r.Lost, r.LossMark, r.OtherProblems = d.number(maxCount), LossMark(d.number(maxLossMark)), d.text()
-	}
-	r.Remote, r.Config = d.remote()
-	r.ClockAhead = d.clockAhead(&r.Figures)
-	if len(d.rest) > 0 {
-		if code := int(d.byte()); code < len(commandUses) {
-			r.Commands = commandUses[code]
-		}
-	}
-	if len(d.rest) > 0 && r.Remote == Manage {
-		r.Config.Remembers, r.Config.Decision = true, Decision{Version(d.text()), d.number(maxCount)}
+	if len(d.rest) > 0 && r.Remote == Manage { // an edge that has not opened its overlays sends no decision
+		r.Config.Remembers = true
+		r.Config.Decision = Decision{Version(d.text()), d.number(maxCount)}
 	}
 	if d.err == nil && !r.Config.valid() {
 		d.err = errVersion
@@ -174,6 +152,35 @@ func ParseReport(body []byte) (Report, error) {
 		return Report{}, fmt.Errorf("invalid edge report: %w", d.err)
 	}
 	return r, nil
+}
+
+// details reads the fields from status to commands. It returns false, without an error, if the edge is too old.
+func (d *decoder) details(f *Figures) bool {
+	if isOldRelease(f.Version) {
+		return false
+	}
+	f.Status = valueOf(statuses, d.byte())
+	f.Problem = d.text()
+	f.Undelivered = d.number(maxCount)
+	f.Lost = d.number(maxCount)
+	f.LossMark = LossMark(d.number(maxLossMark))
+	f.OtherProblems = d.text()
+	f.Remote, f.Config = d.remote()
+	f.ClockAhead = d.clockAhead(f)
+	f.Commands = valueOf(commandUses, d.byte())
+	if errors.Is(d.err, errTruncated) {
+		d.err = nil
+		return false
+	}
+	return true
+}
+
+// valueOf returns the value that has a code on the wire, or "" for a code of a later release.
+func valueOf[T ~string](values []T, code byte) T {
+	if int(code) >= len(values) {
+		return ""
+	}
+	return values[code]
 }
 
 // A decoder reads the fields of a report, and returns zero values after an error.

@@ -18,10 +18,6 @@ func TestReportsSurviveTheWire(t *testing.T) {
 	if got, err := ParseReport(append(plant7.Append(nil), "a later field"...)); err != nil || got != plant7 {
 		t.Errorf("got %+v, %v", got, err)
 	}
-	if got, err := ParseReport([]byte("\x01e\x00\x01\x00\x07\x00\x00\x02")); err != nil ||
-		got.Figures != (Figures{Forwarding: "online", Backlog: 7, DeadLetters: 2, Undelivered: 9}) {
-		t.Errorf("from an older release: got %+v, %v", got, err)
-	}
 	for _, c := range []Config{{Remembers: true}, {Version: "1-abcd", Remembers: true, Decision: Decision{"3-ef01", 1e9}}, {Failed: "2-0000"}} {
 		managed := Report{Edge: "e", Figures: Figures{Forwarding: "online", Remote: Manage, Config: c}}
 		if got, err := ParseReport(managed.Append(nil)); err != nil || got != managed {
@@ -57,9 +53,9 @@ func TestInvalidReportsNameTheCause(t *testing.T) {
 		strings.Repeat("\x01", 513):             "limit is 512",
 		"\x01/\x00\x01\x00\x00\x00\x00\x00":     "edge id",
 		"\x01e\x01\x1b\x01\x00\x00\x00\x00\x00": "printable",
-		"\x01e\x00\x01\x00\x00\x00\x00\x00\x02\x01\x1b":                 "problem's code",
-		"\x01e\x00\x01\x00\x00\x00\x00\x00\x02\x00\x00\x00\x01\x01\x1b": "problem's code",
-		"\x01e\x00\x01\xff\xff\xff\xff\x7f\x00\x00\x00\x00":             "exceeds",
+		"\x01e\x00\x01\x00\x00\x00\x00\x00\x02\x01\x1b\x00\x00\x01\x00\x01\x01": "problem's code",
+		"\x01e\x00\x01\x00\x00\x00\x00\x00\x02\x00\x00\x00\x01\x01\x1b\x01\x01": "problem's code",
+		"\x01e\x00\x01\xff\xff\xff\xff\x7f\x00\x00\x00\x00":                     "exceeds",
 	} {
 		if _, err := ParseReport([]byte(body)); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%.40q: got %v, want %q", body, err, cause)
@@ -78,7 +74,7 @@ func FuzzParseReport(f *testing.F) {
 		if strings.ContainsFunc(r.Edge+r.Version+r.Problem, unprintable) || min(r.Backlog, r.Gaps, r.DeadLetters, r.Undelivered, int64(r.OldestAge), int64(r.Interval)) < 0 {
 			t.Errorf("accepted %+v", r)
 		}
-		if again, err := ParseReport(r.Append(nil)); err != nil || again != r {
+		if again, err := ParseReport(r.Append(nil)); err != nil || again != r && !r.TooOld {
 			t.Errorf("%+v became %+v, %v", r, again, err)
 		}
 	})

@@ -41,7 +41,7 @@ type Config struct {
 	Trial    Version `json:"trial,omitempty"`    // the roll-out whose health window is open
 	Failed   Version `json:"failed,omitempty"`   // the roll-out that it has last rejected or rolled back
 
-	// Remembers is false for an older release, which keeps no Decision, and rejects an order with a Decision or Retry.
+	// Remembers says that Decision is present. A master of 0.0.2211 sends no Decision and no Retry without it.
 	Remembers bool     `json:"remembers,omitempty"`
 	Decision  Decision `json:"decision,omitzero"`
 }
@@ -132,9 +132,6 @@ func (r *Rollout) Matches(edge string) (matches bool) {
 	}
 	return matches
 }
-
-// Excludes reports whether the roll-out has a pattern that begins with "!".
-func (r *Rollout) Excludes() bool { return slices.ContainsFunc(r.Edges, isExclusion) }
 
 func isExclusion(pattern string) bool { return strings.HasPrefix(pattern, enroll.Except) }
 

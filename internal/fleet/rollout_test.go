@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
-	"github.com/sluicemq/sluice/internal/text/keynames"
 )
 
 func numbered(n int) Version {
@@ -62,7 +61,7 @@ func TestOrderForAnEdge(t *testing.T) {
 
 func TestLatestDecisionWinsOverARestoredCore(t *testing.T) {
 	began := time.Unix(1e9, 0)
-	has := Config{Version: numbered(1), Previous: numbered(2), Remembers: true, Decision: Decision{numbered(5), began.Unix()}}
+	has := Config{Version: numbered(1), Previous: numbered(2), Decision: Decision{numbered(5), began.Unix()}}
 	for name, c := range map[string]struct {
 		number int
 		after  time.Duration
@@ -158,31 +157,6 @@ func TestAStopCountsUntilTheRolloutIsReplacedOrTakenBack(t *testing.T) {
 	} {
 		if got := c.all.stoppedFor("shop-1"); got != c.want {
 			t.Errorf("%s: got %+v", name, got)
-		}
-	}
-}
-
-func TestRolloutSkipsAnEdgeUntilItsReleaseHasTheKeys(t *testing.T) {
-	r := applied(1, "*")
-	r.Text = "sidecar.commands: true\n" + keynames.NewerComment([]string{"sidecar.commands"})
-	all := Rollouts{r}
-	edge := func(has Config) Edge {
-		return Edge{ID: "shop-1", Connected: true, Rights: new(Rights), Figures: &Figures{Remote: Manage, Config: has}}
-	}
-	for _, tt := range []struct {
-		edge           Edge
-		counts, behind string
-		due            bool
-	}{
-		{edge(Config{}), "0 done, 1 skipped", "its release lacks sidecar.commands", false},
-		{edge(Config{Remembers: true}), "0 done, 1 pending", "in a wave", true},
-		{edge(Config{Version: r.Version}), "1 done", "", false}, // it has stepped back
-	} {
-		e := tt.edge
-		all.describe(&e)
-		_, by := all.dueOrder(e.ID, e.Config)
-		if counts := all.Progress(r, []Edge{e}).Counts(); counts != tt.counts || (by != nil) != tt.due || !strings.Contains(e.ConfigBehind, tt.behind) {
-			t.Errorf("with %+v: %s, by %v, behind %q", e.Config, counts, by, e.ConfigBehind)
 		}
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -64,7 +63,6 @@ type Manager struct {
 	differs  wake.Signal               // another master may have other roll-outs
 	failing  wake.Signal               // an edge waits for a change of its circumstances
 	topics   atomic.Pointer[[]string]  // sorted; see fetchTopics
-	merged   sync.Map                  // the digest of the list that each older master has last sent, by its name
 
 	saving longlock.Mutex
 	file   *state.File

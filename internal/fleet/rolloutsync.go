@@ -25,7 +25,7 @@ const (
 type RolloutList struct {
 	Rollouts Rollouts `json:"rollouts,omitempty"` // none if the sender has the same
 	Busy     bool     `json:"busy,omitempty"`     // the master runs a wave, or is about to
-	// Finishes is false for an older release, which knows neither finished roll-outs nor patterns that exclude.
+	// Finishes is always set. Masters and commands of 0.0.2211 take a list without it for that of an older master.
 	Finishes bool `json:"finishes,omitempty"`
 	// Same means that the master has the sender's roll-outs. Unfinished then has those for which it may still have an edge.
 	Same       bool      `json:"same,omitempty"`
@@ -49,21 +49,10 @@ func (m *Manager) List(digest string) RolloutList {
 		return list
 	}
 	list.Rollouts = saved.Rollouts
-	if digest != "" && !m.hasMerged(digest) {
+	if digest != "" {
 		m.differs.Notify()
 	}
 	return list
-}
-
-// hasMerged reports whether a list is the last one of an older master. Such a master drops the fields that it does not
-// know, so the digests never agree.
-func (m *Manager) hasMerged(digest string) bool {
-	for _, merged := range m.merged.Range {
-		if merged == digest {
-			return true
-		}
-	}
-	return false
 }
 
 // sync merges the roll-outs of the other masters.
@@ -87,13 +76,9 @@ func (m *Manager) sync(ctx context.Context) (others peerState, err error) {
 		}
 		m.missing[name] = time.Time{}
 		others.busy, others.unfinished = others.busy || list.Busy, append(others.unfinished, list.Unfinished...)
-		others.uncertain = others.uncertain || list.Finishes && !list.Same
+		others.uncertain = others.uncertain || failure == nil && !list.Same
 		if len(list.Rollouts) > 0 {
 			m.merge(list.Rollouts)
-		}
-		if !list.Finishes {
-			digest, _ := list.Rollouts.measure()
-			m.merged.Store(name, digest)
 		}
 	}
 	for _, since := range m.missing {

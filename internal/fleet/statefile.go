@@ -51,7 +51,8 @@ func (t *Table) load(data []byte) error {
 		}
 		e.hasLost, e.lostAt = edge.LossAge > 0, before(edge.LossAge)
 		if e.figures != nil {
-			e.figures.complete()
+			e.figures.estimateUndelivered()
+			e.figures.TooOld = e.figures.TooOld || isOldRelease(e.figures.Version)
 			e.history.addSample(e.reportedAt, e.figures)
 		}
 		e.address, _ = netip.ParseAddr(edge.Address) // it may be empty

@@ -62,6 +62,8 @@ type Table struct {
 	held     atomic.Int32 // see Limiter
 	signed   []Edge       // the loaded edges that have a user, until Run has passed them on
 
+	oldSessions sync.Map // the oldSession of each refused edge, by its id
+
 	saver     *state.Saver // its lock guards the fields below
 	file      *state.File
 	savedAt   time.Duration // when the last saved list was taken
@@ -126,6 +128,9 @@ func (t *Table) KeepAlive(id string, from Peer) {
 func (t *Table) Report(r Report, from Peer) error {
 	err := t.report(&r, from)
 	t.countUnlisted(r.Edge, err)
+	if err == nil && !r.TooOld {
+		t.oldSessions.Delete(r.Edge)
+	}
 	t.manager.reported(&r)
 	return err
 }

@@ -182,6 +182,9 @@ func (f *Figures) Codes() []string { return strings.Fields(f.Problem + " " + f.O
 
 // problems returns the problems that a report names or that its figures show, the most urgent first.
 func (f *Figures) problems() (found []Problem) {
+	if f.TooOld {
+		found = append(found, reasonFor(codeTooOld))
+	}
 	for _, code := range f.Codes() {
 		p := reasonFor(code)
 		if code == codeClockWrong && f.ClockAhead != 0 {
@@ -195,7 +198,7 @@ func (f *Figures) problems() (found []Problem) {
 		}
 		found = append(found, p)
 	}
-	// An older release names only its worst problem, or none.
+	// A report has space for only a few codes, and a saved one may have none.
 	explained := slices.ContainsFunc(found, func(p Problem) bool { return p.Level == Failing || p.Code == codeUpstreamFull })
 	if !explained && slices.Contains([]string{"offline", "stalled", "disk-full"}, f.Forwarding) {
 		found = append(found, reasonFor(codeHalted).with(": %s", f.Forwarding))

@@ -33,7 +33,7 @@ type managedEdge struct {
 	id      string
 	has     Config
 	ordered lastOrder
-	ignored bool // see entry.unreachable
+	ignored bool // see entry.unreachable and Figures.TooOld
 }
 
 func (t *Table) managed() (edges []managedEdge) {
@@ -41,7 +41,7 @@ func (t *Table) managed() (edges []managedEdge) {
 	defer t.mu.Unlock()
 	for id, e := range t.entries {
 		if e.figures != nil && e.figures.Remote == Manage {
-			edges = append(edges, managedEdge{id, e.figures.Config, e.ordered, e.unreachable})
+			edges = append(edges, managedEdge{id, e.figures.Config, e.ordered, e.unreachable || e.figures.TooOld})
 		}
 	}
 	return edges
@@ -62,7 +62,7 @@ func (m *Manager) reported(r *Report) {
 		return
 	}
 	all := m.Rollouts()
-	_, by := all.dueOrder(r.Edge, r.Config)
+	_, by := all.orderFor(r.Edge, r.Config)
 	has := all.get(r.Config.Version)
 	if at := m.syncedAt.Load(); by != nil || has != nil && has.running() || at == nil || time.Since(*at) > syncInterval {
 		m.due.Notify()
@@ -157,7 +157,7 @@ func (m *Manager) survey(saved *savedRollouts) survey {
 	s := survey{savedRollouts: saved, due: map[Version][]managedEdge{}, has: map[Version]int{}, passed: map[Version]bool{}}
 	for _, e := range m.table.managed() {
 		s.has[e.has.Version]++
-		switch order, by := s.Rollouts.dueOrder(e.id, e.has); {
+		switch order, by := s.Rollouts.orderFor(e.id, e.has); {
 		case by == nil:
 			if r := s.Rollouts.get(e.has.Version); r != nil && r.stopsAt(e.id) {
 				s.passed[r.Version] = true

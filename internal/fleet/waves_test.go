@@ -41,7 +41,7 @@ type modelFleet struct {
 func newModelFleet(t *testing.T, edges int) *modelFleet {
 	f := &modelFleet{t: t, dir: t.TempDir(), edges: map[string]*modelEdge{}, topics: map[string]bool{}}
 	for i := range edges {
-		f.edges[fmt.Sprint("shop-", i)] = &modelEdge{Config: Config{Remembers: i > 0}}
+		f.edges[fmt.Sprint("shop-", i)] = new(modelEdge)
 	}
 	for i := range f.masters {
 		f.disks[i].FS = segment.OS()
@@ -104,9 +104,7 @@ func (f *modelFleet) serveEdge(_ context.Context, req *protocol.Command) (*proto
 	case e == nil:
 		return nil, errors.New("gone")
 	case json.Unmarshal(call.Body, &order) != nil, e.Trial != "", e.Version != order.From:
-	case !e.Remembers && (order.Retry || order.Decision != Decision{}):
-		f.t.Errorf("an older release would reject %+v", order)
-	case e.Remembers && order.To == order.From:
+	case order.To == order.From:
 		e.Decision, e.Failed = order.Decision, ""
 	case e.Failed != order.Rollout || order.Retry:
 		f.beginLocked(e, order, f.worksLocked(order.Text, call.Edge))
@@ -145,9 +143,7 @@ func (f *modelFleet) beginLocked(e *modelEdge, order Order, works bool) {
 			return
 		}
 		e.Version, e.Previous, e.Trial = order.To, e.Version, ""
-		if e.Remembers {
-			e.Decision = order.Decision
-		}
+		e.Decision = order.Decision
 	})
 }
 
@@ -369,30 +365,4 @@ func TestRolloutRunsOnThroughARestartOfTheCore(t *testing.T) {
 func (f *modelFleet) listed(id string) *Edge {
 	all := Merge(f.masters[0].List(), f.masters[1].List())
 	return &all[slices.IndexFunc(all, func(e Edge) bool { return e.ID == id })]
-}
-
-func TestMastersOfTwoReleasesStopExchanging(t *testing.T) {
-	fixture.Bubble(t, func(t *testing.T) {
-		var table *Table
-		var calls atomic.Int32
-		known := Rollouts{applied(1, "*")}
-		digest, _ := known.measure()
-		older := func(context.Context, *protocol.Command) (*protocol.Command, error) {
-			calls.Add(1)
-			time.AfterFunc(time.Second, func() { table.manager.List(digest) }) // it has seen another digest
-			return protocol.NewJSONResponse(nil, &RolloutList{Rollouts: known})
-		}
-		table = Open(Options{
-			FS: segment.OS(), Path: filepath.Join(t.TempDir(), "edges"), Logger: slog.New(slog.DiscardHandler),
-			Peers: func(context.Context) (map[string]Caller, error) { return map[string]Caller{"older": older}, nil },
-		})
-		table.manager.merge(known)
-		table.manager.amend(numbered(1), func(r *Rollout) { r.Finished = true })
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		table.manager.run(ctx)
-		if calls.Load() > 2 {
-			t.Errorf("the older master was asked %d times", calls.Load())
-		}
-	})
 }

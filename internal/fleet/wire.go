@@ -63,7 +63,7 @@ func Select(edges []Edge, body []byte) []Edge {
 	})
 }
 
-// ErrUnsupported means that a server is Apache's broker, a sidecar or an older Sluice broker.
+// ErrUnsupported means that a server is Apache's broker or a sidecar.
 var ErrUnsupported = errors.New("it keeps no list of edges")
 
 // A Caller sends a request to one broker or edge and returns its response, whatever the code.
@@ -72,7 +72,7 @@ type Caller func(ctx context.Context, req *protocol.Command) (*protocol.Command,
 // List fetches all edges of the broker.
 func (call Caller) List(ctx context.Context) ([]Edge, error) { return call.ListSome(ctx, nil) }
 
-// ListSome fetches the broker's edges with some ids, or all without ids. An older broker always returns all.
+// ListSome fetches the broker's edges with some ids, or all without ids.
 func (call Caller) ListSome(ctx context.Context, ids []string) ([]Edge, error) {
 	var edges []Edge
 	for after := ""; ; {
@@ -81,11 +81,6 @@ func (call Caller) ListSome(ctx context.Context, ids []string) ([]Edge, error) {
 		req.AddField(FieldAfter, after)
 		if err := call.Decode(ctx, req, &page); err != nil {
 			return nil, err
-		}
-		for _, e := range page.Edges {
-			if e.Figures != nil {
-				e.complete()
-			}
 		}
 		if edges = append(edges, page.Edges...); !page.More {
 			return edges, nil

@@ -138,8 +138,6 @@ func TestWhatANewIdMeansForOtherEdges(t *testing.T) {
 		shop.want(protocol.NoPermission, pull("sluice-shop-7-in", "commands", "*"))
 		shop.messages(pull("sluice-shop-in", "commands", "all || shop-7"))
 		wantText(t, fmt.Sprint(c.listed("shop").Problems), "the tag shop-7")
-		shop.messages(pull("sluice-shop-in", "commands", "all || {edge}"))
-		wantText(t, fmt.Sprint(c.listed("shop").Problems), "misses the commands for its id")
 		shop.wantSends(protocol.NoPermission, "commands")
 		wantText(t, fmt.Sprint(c.listed("shop").Problems), "To let it command other edges")
 		wantText(t, seven.want(protocol.NoPermission, shared()).Remark, "sluice edge forget shop")

@@ -45,8 +45,7 @@ func (s *securedSite) askAdmission(req enroll.AdmissionRequest) (standing enroll
 // admit does what 'sluice edge admit' does without flags.
 func (s *securedSite) admit(host fleet.RefusedHost) *enroll.Identity {
 	applicant := s.askAdmission(enroll.AdmissionRequest{Fingerprint: host.Fingerprint}).Applicant
-	id, err := applicant.NewIdentity("", false, s.askAdmission(enroll.AdmissionRequest{Edge: applicant.Identity.Edge}))
-	must(s.t, err)
+	id := applicant.NewIdentity("", false, s.askAdmission(enroll.AdmissionRequest{Edge: applicant.Identity.Edge}))
 	return s.askAdmission(enroll.AdmissionRequest{Applicant: applicant, Admit: id}).Admitted
 }
 

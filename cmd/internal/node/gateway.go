@@ -46,8 +46,8 @@ func (n *Node) openGateway(c *configs.Config) error {
 	if err != nil {
 		return err
 	}
+	n.monitor.Health.Add(health.Process, server)
 	if o.Authority != nil {
-		n.monitor.Health.Add(health.Process, server)
 		n.authority.SetGateway(server)
 	}
 	n.supervisor.addDependency(string(Gateway), server.Run)

@@ -43,7 +43,7 @@ func (c Core) query(ctx context.Context, broker string, q outcome.Query) (lists 
 	}).Decode(ctx, req, &lists)
 	switch {
 	case errors.Is(err, fleet.ErrUnsupported):
-		return nil, fmt.Errorf("broker %s does not follow commands: it is Apache's, a sidecar or an older Sluice broker; use 'sluice send commands --tag ID'", broker)
+		return nil, fmt.Errorf("broker %s does not follow commands: it is Apache's or a sidecar; use 'sluice send commands --tag ID'", broker)
 	case err == nil && len(lists) == 0:
 		return nil, fmt.Errorf("broker %s %w %q; see 'sluice edge list', or try again in a minute if that broker is new", broker, ErrNoEdge, q.Edges)
 	}

@@ -41,7 +41,7 @@ func (s *Standing) Merge(other Standing) {
 
 // NewIdentity returns the enrollment that admits the applicant. edge and rescue are the operator's choice, if any.
 // of is the standing of that id, or else of the applicant's. Without a choice, it never takes the id of a live edge.
-func (a *Applicant) NewIdentity(edge string, rescue bool, of Standing) (*Identity, error) {
+func (a *Applicant) NewIdentity(edge string, rescue bool, of Standing) *Identity {
 	old := &a.Identity
 	id := &Identity{
 		Edge: old.Edge, Key: a.Key, Authority: old.Authority,
@@ -55,14 +55,11 @@ func (a *Applicant) NewIdentity(edge string, rescue bool, of Standing) (*Identit
 	case of.Live, a.Cause == CauseClone, of.Taken && a.Joining && !a.Named:
 		id.Edge = fmt.Sprintf("%.50s-%.8s", old.Edge, a.Key.Short())
 	}
-	if a.FixedID && id.Origin() != old.Origin() {
-		return nil, fmt.Errorf("the host runs an older release, which cannot adopt another id; upgrade it, or let it replace edge %s with --id %[1]s", old.Origin())
-	}
 	if id.Edge == old.Edge && !a.Joining { // so that its backups are not taken for a replaced host
 		id.Enrollment = old.Enrollment
 	}
 	id.Send, id.Receive = a.TopicsFor(id.Edge, old.Send, old.Receive)
-	return id, nil
+	return id
 }
 
 // TopicsFor returns the applicant's topics for another id, in which that id stands for its own. It keeps the former

@@ -25,16 +25,13 @@ func TestIdentityOfAnAdmission(t *testing.T) {
 		"lone old backup":      {Applicant{Cause: CauseOutdated}, held, "", same},
 		"second old backup":    {Applicant{Cause: CauseOutdated}, live, "", another},
 		"revoked":              {Applicant{Cause: CauseRevoked}, Standing{Taken: true}, "", same},
-		"replaced":             {Applicant{Cause: CauseReplaced, FixedID: true}, held, "", "rescue-00000000 [data sales-a sales-rescue-00000000] [commands commands-rescue-00000000]"},
+		"replaced":             {Applicant{Cause: CauseReplaced}, held, "", "rescue-00000000 [data sales-a sales-rescue-00000000] [commands commands-rescue-00000000]"},
 		"replaced, with --id":  {Applicant{Cause: CauseReplaced}, live, "a", same},
-		"older release":        {Applicant{Cause: CauseClone, FixedID: true}, live, "", "error"},
 	} {
 		c.applicant.Key = Fingerprint(strings.Repeat("A", 43))
 		c.applicant.Identity = Identity{Edge: "a", Send: []string{"data", "sales-a"}, Receive: []string{"commands", "commands-a"}}
-		got := "error"
-		if id, err := c.applicant.NewIdentity(c.edge, false, c.standing); err == nil {
-			got = fmt.Sprintf("%s %v %v", id.Edge, id.Send, id.Receive)
-		}
+		id := c.applicant.NewIdentity(c.edge, false, c.standing)
+		got := fmt.Sprintf("%s %v %v", id.Edge, id.Send, id.Receive)
 		if got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}

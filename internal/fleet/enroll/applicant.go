@@ -17,12 +17,11 @@ type Applicant struct {
 	Refusal  Refusal     `json:"refusal"`         // zero once the host has got in
 	Cause    Cause       `json:"cause,omitempty"` // a master sets it
 
-	Joining bool   `json:"joining,omitempty"`  // it has shown a token
-	Named   bool   `json:"named,omitempty"`    // see Request
-	Former  string `json:"former,omitempty"`   // see Application
-	Mark    string `json:"mark,omitempty"`     // see CheckIn
-	FixedID bool   `json:"fixed_id,omitempty"` // it runs f62e4ff, which cannot adopt another id
-	Retired bool   `json:"retired,omitempty"`  // its certificate is from the last retired authority, whose key may have leaked
+	Joining bool   `json:"joining,omitempty"` // it has shown a token
+	Named   bool   `json:"named,omitempty"`   // see Request
+	Former  string `json:"former,omitempty"`  // see Application
+	Mark    string `json:"mark,omitempty"`    // see CheckIn
+	Retired bool   `json:"retired,omitempty"` // its certificate is from the last retired authority, whose key may have leaked
 }
 
 // A Cause is the kind of an Applicant. It decides what an admission does by default.
@@ -74,7 +73,7 @@ func (a *Authority) Applicant(client []*x509.Certificate, app Application, now t
 	}
 	return &Applicant{
 		Key: fingerprintOf(app.applicantKey(client)), Identity: req.Identity, Mark: cmp.Or(req.CheckIn, new(CheckIn)).Mark,
-		Joining: app.Token != "", Named: req.Named, Former: app.Former, FixedID: !app.CanAppeal,
+		Joining: app.Token != "", Named: req.Named, Former: app.Former,
 		Retired: app.Token == "" && verify(client, x509.ExtKeyUsageClientAuth, a.Trusted()) != nil,
 	}, nil
 }

@@ -34,7 +34,7 @@ type Application struct {
 	// Appeal is the key under which the core lists an edge with its Refusal. Without a Refusal, the edge has got in.
 	Appeal    ed25519.PublicKey `json:"appeal,omitempty"`
 	Refusal   *Refusal          `json:"refusal,omitempty"`
-	CanAppeal bool              `json:"can_appeal,omitempty"` // false for an edge of f62e4ff
+	CanAppeal bool              `json:"can_appeal,omitempty"` // always set; a gateway of 0.0.2211 reads it
 
 	CheckIn *CheckIn `json:"check_in,omitempty"`
 }

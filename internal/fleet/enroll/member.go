@@ -183,7 +183,6 @@ func (m *Member) save(r record) error {
 		m.revision++
 	}
 	r.Revision = m.revision
-	r.Place.Path, _ = filepath.Abs(m.o.Dir) // only a downgrade needs it
 	dir := filepath.Dir(m.file.Path())
 	err := m.o.FS.MkdirAll(dir)
 	if err == nil {

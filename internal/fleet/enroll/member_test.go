@@ -3,7 +3,6 @@ package enroll
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"math/rand/v2"
 	"os"
@@ -208,16 +207,5 @@ func TestTokenForItsOwnIDChangesAnEdgesTopics(t *testing.T) {
 		if m, err = core.run(o); err != nil || len(m.Problems()) > 0 || core.newest.Send[0] != "new" {
 			t.Errorf("with a valid token: %v, %v, %v", err, m.Problems(), core.newest)
 		}
-	}
-}
-
-func TestSavedIdentityNamesItsPlaceForADowngrade(t *testing.T) {
-	m, _ := newFakeCore(t).joined(Claims{})
-	text, err := os.ReadFile(m.file.Path())
-	must(t, err)
-	var released struct{ Place struct{ Path string } }
-	must(t, json.Unmarshal(text, &released))
-	if released.Place.Path != m.o.Dir {
-		t.Errorf("the place is %q, want %q", released.Place.Path, m.o.Dir)
 	}
 }

@@ -17,11 +17,6 @@ type record struct {
 	// FormerEdges are the ids that admissions have replaced. The configuration may still name them.
 	FormerEdges []string `json:"former_edges,omitempty"`
 
-	// Place has the absolute path of the directory. Release 0.0.1444 takes an identity without it for a clone.
-	Place struct {
-		Path string `json:"path"`
-	} `json:"place,omitzero"`
-
 	// Revision counts the saves since the identity first was a pair's.
 	Revision int64 `json:"revision,omitempty"`
 

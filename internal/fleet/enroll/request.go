@@ -18,7 +18,7 @@ type Request struct {
 	// Check changes nothing, and also asks whether another process is using the key that would be replaced.
 	Check bool `json:"check,omitempty"`
 
-	// Claim asks about the runs of the enrollment instead. It comes with Check, for masters of earlier releases.
+	// Claim asks about the runs of the enrollment instead. It comes with Check.
 	Claim   Claim `json:"claim,omitempty"`
 	Waiting bool  `json:"waiting,omitempty"` // the run has been refused as a clone before
 
@@ -37,7 +37,7 @@ type Revocation struct {
 // Revoked is the response to a Revocation.
 type Revoked struct {
 	Found  bool `json:"found"`
-	Shared bool `json:"shared,omitempty"` // the server exchanges its table, which older releases do not
+	Shared bool `json:"shared,omitempty"` // always set; the command of 0.0.2211 reads it
 }
 
 // Outdated is the response to protocol.ListOutdatedEdges, whose body is a Fingerprint: the edges that have a

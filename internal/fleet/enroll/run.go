@@ -1,15 +1,9 @@
 package enroll
 
-import (
-	"strings"
-	"time"
-)
+import "time"
 
 // A Run names one process of an edge in its handshakes, so that the core can tell live copies apart.
 type Run string
-
-// NamesRun reports whether the edge has named its Run. For one of f62e4ff, a gateway takes the start of the key.
-func (id *Identity) NamesRun() bool { return !strings.HasPrefix(string(id.Key), string(id.Run)) }
 
 // A Claim is a step with which a gateway settles which run of an enrollment may connect. A master responds to each
 // with the Run that holds the enrollment there, if any.

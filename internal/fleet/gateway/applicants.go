@@ -1,10 +1,8 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"net/http"
 	"sync"
@@ -55,16 +53,6 @@ func (s *Server) appeal(r *http.Request, app enroll.Application, refusal enroll.
 		refusal.Detail += "; to let this host in, run '" + applicant.Key.AdmitCommand() + "' at the core"
 	}
 	return nil, &rejection{refused, &refusal}
-}
-
-// appealFor appeals for an edge of f62e4ff whose tunnel has failed. Once it is admitted, it is told to renew.
-func (s *Server) appealFor(r *http.Request, rejected *rejection) *rejection {
-	refusal, ok := errors.AsType[*enroll.Refusal](rejected.cause)
-	if !ok || refusal.Reason == enroll.RenewalDue || r.URL.Query().Has(runParameter) {
-		return rejected
-	}
-	_, rejected = s.appeal(r, enroll.Application{}, *refusal)
-	return cmp.Or(rejected, &rejection{refused, enroll.RenewalDue.Refusef("the edge has been admitted")})
 }
 
 // report tells all masters of an applicant. It ignores failures, because the applicant tries again.

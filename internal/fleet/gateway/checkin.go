@@ -13,7 +13,7 @@ import (
 	"github.com/sluicemq/sluice/internal/net/link"
 )
 
-// checkIn takes an edge's enroll.CheckIn to all masters. One of f62e4ff sees a check, which changes nothing.
+// checkIn takes an edge's enroll.CheckIn to all masters.
 func (s *Server) checkIn(ctx context.Context, req *enroll.Request) (*enroll.Grant, *rejection) {
 	masters, err := s.brokers.masters(ctx)
 	if err != nil {

@@ -7,8 +7,6 @@ import (
 	"io"
 	"sync"
 
-	"github.com/gorilla/websocket"
-
 	"github.com/sluicemq/sluice/internal/net/wsstream"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/signature"
@@ -17,22 +15,16 @@ import (
 // gatewayHistory is the bytes that a gateway keeps of what it has sent. Most responses are short and alike.
 const gatewayHistory = 1 << 10
 
-// blocksIn reports whether a tunnel's subprotocol has the blocks of package wsstream, and delta blocks among them.
-func blocksIn(ws *websocket.Conn) (blocks, deltas bool) {
-	deltas = ws.Subprotocol() == deltaSubprotocol
-	return deltas || ws.Subprotocol() == compressedSubprotocol, deltas
-}
-
 // compress puts the tunnel's stream into blocks. Until the login they are all plain, which takes no memory.
-func (t *tunnel) compress(deltas bool) {
+func (t *tunnel) compress() {
 	loggedIn := func() bool { return !t.login.Pending() }
-	t.inflater = newInflater(t.fromEdge, deltas, loggedIn)
+	t.inflater = newInflater(t.fromEdge, loggedIn)
 	t.fromEdge = t.inflater
-	t.toEdge = &compressor{to: t.toEdge, enabled: loggedIn, deflater: wsstream.Deflater{Keep: gatewayHistory, Deltas: deltas}}
+	t.toEdge = &compressor{to: t.toEdge, enabled: loggedIn, deflater: wsstream.Deflater{Keep: gatewayHistory}}
 }
 
-func newInflater(from io.Reader, deltas bool, admit func() bool) *wsstream.Inflater {
-	return &wsstream.Inflater{From: bufio.NewReaderSize(from, socketBuffer), Admit: admit, Deltas: deltas}
+func newInflater(from io.Reader, admit func() bool) *wsstream.Inflater {
+	return &wsstream.Inflater{From: bufio.NewReaderSize(from, socketBuffer), Admit: admit}
 }
 
 // A compressor turns each Write of frames into one Write of blocks. It compresses only frames that are small, and
@@ -129,7 +121,7 @@ func (b *blockBuffer) addFrame(frame []byte) {
 // tunnels need no memory for them.
 func (b *blockBuffer) codingOfFrame() coding {
 	_, acknowledges := b.frame.Fields.Get("landed")
-	if b.deflater.Deltas && (acknowledges || !b.frame.IsResponse() && b.frame.RequestCode() == protocol.LandMessages) {
+	if acknowledges || !b.frame.IsResponse() && b.frame.RequestCode() == protocol.LandMessages {
 		return similar
 	}
 	return deflated

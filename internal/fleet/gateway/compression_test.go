@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/url"
 	"os"
 	"runtime"
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/gorilla/websocket"
 
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
@@ -49,15 +46,15 @@ func forwarded(i int) *protocol.Command {
 }
 
 // blocksOf compresses a stream in writes of a given size, and checks that it survives.
-func blocksOf(t *testing.T, stream []byte, size int, deltas bool) []byte {
+func blocksOf(t *testing.T, stream []byte, size int) []byte {
 	t.Helper()
 	var blocks bytes.Buffer
-	c := compressor{to: &blocks, enabled: always, deflater: wsstream.Deflater{Keep: wsstream.Window, Deltas: deltas}}
+	c := compressor{to: &blocks, enabled: always, deflater: wsstream.Deflater{Keep: wsstream.Window}}
 	for p := range slices.Chunk(stream, size) {
 		_, err := c.Write(p)
 		must(t, err)
 	}
-	if got, err := io.ReadAll(newInflater(bytes.NewReader(blocks.Bytes()), deltas, always)); err != nil || !bytes.Equal(got, stream) {
+	if got, err := io.ReadAll(newInflater(bytes.NewReader(blocks.Bytes()), always)); err != nil || !bytes.Equal(got, stream) {
 		t.Fatalf("the stream has changed in writes of %d bytes: %v", size, err)
 	}
 	return blocks.Bytes()
@@ -67,10 +64,7 @@ func FuzzCompressor(f *testing.F) {
 	f.Add(bytes.Repeat(reading(0).AppendTo(nil), 100), uint16(10_000))
 	f.Add(bytes.Repeat(forwarded(0).AppendTo(nil), 100), uint16(10_000))
 	f.Add([]byte("\x00\x00\x00\x00\xff\xff\xff\xffrest"), uint16(5))
-	f.Fuzz(func(t *testing.T, stream []byte, size uint16) {
-		blocksOf(t, stream, int(size)+1, false)
-		blocksOf(t, stream, int(size)+1, true)
-	})
+	f.Fuzz(func(t *testing.T, stream []byte, size uint16) { blocksOf(t, stream, int(size)+1) })
 }
 
 func TestARightGuessAtACredentialIsNoShorterThanAWrongOne(t *testing.T) {
@@ -100,7 +94,7 @@ func TestARightGuessAtACredentialIsNoShorterThanAWrongOne(t *testing.T) {
 			}
 			right, wrong := stream(guess), stream(other)
 			for size := 1; size <= len(right); size++ {
-				leaks = leaks || len(blocksOf(t, right, size, false)) != len(blocksOf(t, wrong, size, false))
+				leaks = leaks || len(blocksOf(t, right, size)) != len(blocksOf(t, wrong, size))
 			}
 		}
 		if leaks != (name == "control") {
@@ -117,7 +111,7 @@ func TestACredentialStaysOutOfDeltaBlocks(t *testing.T) {
 			req.AddField(name, "k7Qw2Zp9Xv4Lm8Rt3Yb6")
 			stream = req.AppendTo(stream)
 		}
-		blocks := blocksOf(t, stream, len(stream), true)
+		blocks := blocksOf(t, stream, len(stream))
 		if plain := bytes.Count(blocks, []byte("k7Qw2Zp9Xv4Lm8Rt3Yb6")); (plain == 20) == (name == "control") {
 			t.Errorf("%s is plain in %d of 20 requests", name, plain)
 		}
@@ -132,24 +126,21 @@ func TestAReadingAndItsAcknowledgementTake32Bytes(t *testing.T) {
 		resp := protocol.NewResponse(protocol.Success, "", &protocol.LandMessagesResponse{Landed: 1}, nil)
 		requests, responses = forwarded(i).AppendTo(requests), remoting.AppendResponse(responses, forwarded(i), resp)
 	}
-	up, down := len(blocksOf(t, requests, len(requests), true)), len(blocksOf(t, responses, len(responses), true))
+	up, down := len(blocksOf(t, requests, len(requests))), len(blocksOf(t, responses, len(responses)))
 	if up > 29*count || down > 3*count {
 		t.Errorf("a request takes %d bytes, and a response %d", up/count, down/count)
 	}
 }
 
-func TestOnlyAnEdgeThatOffersDeltaBlocksUsesThem(t *testing.T) {
+func TestATunnelUsesDeltaBlocks(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
-		cost := func(offered ...string) int64 {
-			conn, before := s.tunnelWith(gatewayURL, offered...), s.gateway.Stats().ReceivedBytes
-			for i := range 100 {
-				echoed(t, conn, forwarded(i))
-			}
-			return (s.gateway.Stats().ReceivedBytes - before) / 100
+		conn := s.tunnel(gatewayURL)
+		for i := range 100 {
+			echoed(t, conn, forwarded(i))
 		}
-		if old, deltas := cost(compressedSubprotocol, subprotocol), cost(subprotocols...); old < 45 || deltas > 35 {
-			t.Errorf("a request takes %d bytes, and %d with delta blocks", old, deltas)
+		if cost := s.gateway.Stats().ReceivedBytes / 100; cost > 35 {
+			t.Errorf("a request takes %d bytes, want at most 35", cost)
 		}
 	})
 }
@@ -158,25 +149,19 @@ func TestBatchesPassUnchangedAndLeaveTheHistory(t *testing.T) {
 	for _, size := range []int{wsstream.Window / 2, 100 << 10} {
 		batch := protocol.NewRequest(protocol.LandMessages, &protocol.LandMessagesRequest{Compression: "zstd"}, make([]byte, size))
 		stream := append(reading(0).AppendTo(nil), bytes.Repeat(batch.AppendTo(nil), 4)...)
-		before, after := blocksOf(t, stream, 64<<10, true), blocksOf(t, reading(1).AppendTo(stream), 64<<10, true)
+		before, after := blocksOf(t, stream, 64<<10), blocksOf(t, reading(1).AppendTo(stream), 64<<10)
 		if len(before) < 4*size || len(after)-len(before) > 40 {
 			t.Errorf("four batches of %d bytes take %d, and the next reading %d", size, len(before), len(after)-len(before))
 		}
 	}
 }
 
-// tunnelWith opens a tunnel to the broker as an edge that offers the given subprotocols.
-func (s *site) tunnelWith(gateway string, offered ...string) *edgeConn {
-	edge := s.edge(gateway)
-	g := edge.gateways[0]
-	socket, err := edge.Network.Dial(s.t.Context(), g.Address)
+// tunnel opens a tunnel to the broker.
+func (s *site) tunnel(gateway string) *edgeConn {
+	conn, err := s.edge(gateway).Dial(s.t.Context(), brokerAddr)
 	must(s.t, err)
-	dialer := websocket.Dialer{TLSClientConfig: g.tls, Subprotocols: offered}
-	ws, _, err := wsstream.Upgrade(&pausingSocket{Conn: socket}, dialer, g.withQuery(url.Values{targetParameter: {brokerAddr}}))
-	must(s.t, err)
-	conn := newEdgeConn(ws, socket)
 	s.t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	return conn.(*edgeConn)
 }
 
 func echoed(t *testing.T, conn net.Conn, req *protocol.Command) {
@@ -186,21 +171,18 @@ func echoed(t *testing.T, conn net.Conn, req *protocol.Command) {
 	}
 }
 
-func TestASigningEdgeGainsOnlyIfItOffersCompression(t *testing.T) {
+func TestASigningEdgeGainsFromCompression(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		gateway, signer := s.secure()
-		cost := func(offered ...string) int64 {
-			conn, before := s.tunnelWith(securedURL, offered...), gateway.Stats().ReceivedBytes
-			for i := range 50 {
-				req := reading(i)
-				signer.Sign(req)
-				echoed(t, conn, req)
-			}
-			return (gateway.Stats().ReceivedBytes - before) / 50
+		conn := s.tunnel(securedURL)
+		for i := range 50 {
+			req := reading(i)
+			signer.Sign(req)
+			echoed(t, conn, req)
 		}
-		if plain, compressed := cost(subprotocol), cost(compressedSubprotocol, subprotocol); plain < 180 || compressed > 110 {
-			t.Errorf("a request takes %d bytes, and %d with compression", plain, compressed)
+		if cost := gateway.Stats().ReceivedBytes / 50; cost > 110 {
+			t.Errorf("a request takes %d bytes, want at most 110", cost)
 		}
 	})
 }
@@ -209,7 +191,7 @@ func TestNothingIsCompressedBeforeTheLogin(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
 		s.secure()
-		conn := s.tunnelWith(securedURL, compressedSubprotocol, subprotocol)
+		conn := s.tunnel(securedURL)
 		if resp, err := exchange(conn, reading(0)); err != nil || resp.Err() == nil || conn.compresses.Load() {
 			t.Fatalf("got %v and %v, want a plain rejection", resp, err)
 		}
@@ -261,7 +243,7 @@ func (c *stutteringConn) Read(p []byte) (int, error) {
 
 func TestATimeoutWithinAMessageLosesNothing(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
-		conn := newSite(t).tunnelWith(gatewayURL, compressedSubprotocol, subprotocol)
+		conn := newSite(t).tunnel(gatewayURL)
 		socketOf(conn.stream.WS).(*pausingSocket).Conn = &stutteringConn{Conn: conn.Conn}
 		_, err := conn.Write(reading(0).AppendTo(nil))
 		must(t, err)
@@ -286,10 +268,10 @@ func TestAnEdgeWithSixTunnelsTakesUnder64KBMoreAtTheGateway(t *testing.T) {
 	frames := bytes.Repeat(reading(0).AppendTo(nil), 100)
 	var blocks []byte
 	for range 16 { // allocates the shared encoders
-		blocks = blocksOf(t, frames, len(frames), true)
+		blocks = blocksOf(t, frames, len(frames))
 	}
 	frames = bytes.Repeat(forwarded(0).AppendTo(nil), 30)
-	deltas := blocksOf(t, frames, len(frames), true)
+	deltas := blocksOf(t, frames, len(frames))
 	all := make([]tunnel, edges*tunnels)
 	before := heap()
 	for i := range all {
@@ -297,7 +279,7 @@ func TestAnEdgeWithSixTunnelsTakesUnder64KBMoreAtTheGateway(t *testing.T) {
 		if i%tunnels == 0 { // the one that forwards
 			all[i].fromEdge = bytes.NewReader(deltas)
 		}
-		all[i].compress(true)
+		all[i].compress()
 		_, err := io.Copy(all[i].toEdge, all[i].fromEdge)
 		must(t, err)
 	}

@@ -14,18 +14,15 @@ package gateway
 
 // The names in a tunnel's handshake.
 const (
-	subprotocol = "sluice.v1"
-	// compressedSubprotocol carries the same stream in the blocks of package wsstream. The gateway compresses once
-	// the edge has logged in, and the edge once the gateway does.
-	compressedSubprotocol = "sluice.v2"
-	// deltaSubprotocol adds delta blocks.
-	deltaSubprotocol = "sluice.v3"
+	// subprotocol carries the stream in the blocks of package wsstream. The gateway compresses once the edge has
+	// logged in, and the edge once the gateway does.
+	subprotocol = "sluice.v3"
+	// firstSubprotocol is offered by the edges of all releases, and a gateway of 0.0.2211 demands the offer.
+	// A peer that has nothing else in common with this one is too old.
+	firstSubprotocol = "sluice.v1"
 	// targetParameter is the query parameter with anyNameServer or a broker's advertised address.
 	targetParameter = "target"
 	anyNameServer   = "namesrv"
 	// errorHeader has the cause of a rejection. It tells the gateway's responses from those of a reverse proxy.
 	errorHeader = "Sluice-Error"
 )
-
-// subprotocols are those that both ends know, the preferred one first.
-var subprotocols = []string{deltaSubprotocol, compressedSubprotocol, subprotocol}

@@ -107,7 +107,7 @@ func (s *Server) issue(r *http.Request) (*enroll.Grant, *rejection) {
 	}
 	// An edge that gives up before a search for clones has ended gets the result at its next attempt.
 	if err := s.record(context.WithoutCancel(r.Context()), req); err != nil {
-		if refusal, ok := errors.AsType[*enroll.Refusal](err); ok && (app.Token != "" || !app.CanAppeal) {
+		if refusal, ok := errors.AsType[*enroll.Refusal](err); ok && app.Token != "" {
 			return s.appeal(r, app, *refusal)
 		}
 		return nil, rejectionOf(err, unreachable)

@@ -20,8 +20,8 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/net/wsstream"
+	"github.com/sluicemq/sluice/internal/observe/version"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
-	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -111,7 +111,7 @@ func dialFirst(ctx context.Context, n, start int, stagger time.Duration, dial fu
 // upgrade performs the handshakes of TLS and WebSocket. Closing the socket interrupts it.
 func (g endpoint) upgrade(socket net.Conn, query url.Values) (*websocket.Conn, error) {
 	dialer := websocket.Dialer{
-		TLSClientConfig: g.tls, Subprotocols: subprotocols,
+		TLSClientConfig: g.tls, Subprotocols: []string{subprotocol, firstSubprotocol},
 		ReadBufferSize: socketBuffer, WriteBufferSize: edgeWriteBuffer + blockPrefixes, WriteBufferPool: &edgeWriteBuffers,
 	}
 	ws, response, err := wsstream.Upgrade(&pausingSocket{Conn: socket}, dialer, g.withQuery(query)) //nolint:bodyclose // it is in memory
@@ -120,7 +120,9 @@ func (g endpoint) upgrade(socket net.Conn, query url.Values) (*websocket.Conn, e
 		return nil, explain(response)
 	case err != nil:
 		return nil, explainHandshake(err)
-	case !slices.Contains(dialer.Subprotocols, ws.Subprotocol()):
+	case ws.Subprotocol() == firstSubprotocol:
+		return nil, fmt.Errorf("it runs a release before %s; upgrade the core", version.OldestPeer)
+	case ws.Subprotocol() != subprotocol:
 		return nil, errors.New("the server speaks WebSocket, but is not a Sluice gateway")
 	}
 	return ws, nil
@@ -141,8 +143,7 @@ func explainHandshake(err error) error {
 func explain(r *http.Response) error {
 	if cause := r.Header.Get(errorHeader); cause != "" {
 		if refusal := enroll.ParseRefusal(fmt.Sprintf("%.500s", cause)); refusal != nil && r.StatusCode == reasons[refused].status {
-			stated := &protocol.Error{Remark: cause, Reason: protocol.Reason(r.Header.Get(errcode.ReasonHeader))}
-			refusal.Listed = errcode.ReasonOf(stated) == errcode.HostListed
+			refusal.Listed = r.Header.Get(errcode.ReasonHeader) == string(errcode.HostListed)
 			return refusal
 		}
 		return fmt.Errorf("%.500s", cause)

@@ -16,7 +16,7 @@ const crowd = 256
 // park prepares an idle tunnel to wait for its socket without buffers of its own. It returns false if the gateway has few
 // tunnels, or if a layer above the socket has unread bytes. Only the receiving goroutine calls it.
 func (t *tunnel) park() bool {
-	if !t.gateway.crowded.Load() || t.login.Pending() || t.inflater != nil && t.inflater.Buffered() > 0 {
+	if !t.gateway.crowded.Load() || t.login.Pending() || t.inflater.Buffered() > 0 {
 		return false
 	}
 	// TLS survives a timeout. The WebSocket would not, so this reads below it.
@@ -26,9 +26,7 @@ func (t *tunnel) park() bool {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
-	if t.inflater != nil {
-		t.inflater.Pack()
-	}
+	t.inflater.Pack()
 	return true
 }
 

@@ -16,7 +16,7 @@ var authorityRetired = health.Kind{Code: "authority-retired", Severity: health.D
 // lockoutShown is longer than the pause between an edge's attempts.
 const lockoutShown = 6 * time.Hour
 
-// A lockout is the last attempt of an edge that trusts the gateway's authority no longer.
+// A lockout is the last attempt of an edge that is too old, or that trusts the gateway's authority no longer.
 type lockout struct {
 	edge string
 	at   time.Time
@@ -42,9 +42,13 @@ func (i *issuer) watchLockouts() {
 	}
 }
 
-// Problems reports why a Server that has an authority keeps enrolled edges out.
+// Problems reports why the gateway keeps edges out.
 func (s *Server) Problems() []health.Problem {
-	problems := s.surveyProblems()
+	problems := s.tooOldProblems()
+	if s.issuer.Load() == nil {
+		return problems
+	}
+	problems = append(problems, s.surveyProblems()...)
 	if last := s.issuer.Load().lockout.Load(); last != nil && time.Since(last.at) < lockoutShown {
 		problems = append(problems, authorityRetired.Problemf("gateway.authority",
 			"edges such as %s are locked out, because this gateway's authority has been replaced and retired", last.edge))

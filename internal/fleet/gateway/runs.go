@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"sync"
@@ -34,12 +35,13 @@ func runQuery(m *enroll.Member) url.Values {
 // claimRun sets the Run of an identity, which may be nil, and refuses it while another run is live. ctx ends with the
 // tunnel.
 func (s *Server) claimRun(ctx context.Context, id *enroll.Identity, query url.Values) error {
-	target := query.Get(targetParameter)
-	if id == nil || target == anyNameServer && !query.Has(runParameter) {
+	if id == nil {
 		return nil
 	}
-	// An edge of an earlier release names no run, but has a new key in each.
-	id.Run = enroll.Run(fmt.Sprintf("%.16s", cmp.Or(query.Get(runParameter), string(id.Key))))
+	id.Run = enroll.Run(fmt.Sprintf("%.16s", query.Get(runParameter)))
+	if id.Run == "" {
+		return errors.New("the request names no run; a reverse proxy must pass on the query")
+	}
 	req := enroll.Request{Identity: *id, Check: true, Waiting: query.Has(waitingParameter)}
 	switch s.settleRuns(ctx, req) {
 	case id.Run:

@@ -83,6 +83,7 @@ type Server struct {
 	crowded        atomic.Bool         // see crowd
 	warnings       *rate.Limiter
 	badTokens      throttle.Table
+	lastTooOld     atomic.Pointer[lockout]
 	counters
 
 	mu       sync.Mutex
@@ -185,6 +186,10 @@ func (s *Server) serveTunnel(ctx context.Context, w http.ResponseWriter, r *http
 		s.reject(w, r, rejectionOf(err, badRequest))
 		return false
 	}
+	if rejected := s.checkRelease(r, admitted.id); rejected != nil {
+		s.reject(w, r, rejected)
+		return false
+	}
 	t := &tunnel{gateway: s, visitor: httpguard.VisitorOf(r)}
 	t.login = t.visitor.Login
 	if admitted.id != nil {
@@ -198,18 +203,18 @@ func (s *Server) serveTunnel(ctx context.Context, w http.ResponseWriter, r *http
 		}
 	}()
 	if err := s.claimRun(t.ctx, admitted.id, r.URL.Query()); err != nil {
-		s.reject(w, r, s.appealFor(r, &rejection{refused, err}))
+		s.reject(w, r, &rejection{refused, err})
 		return false
 	}
 	var rejected *rejection
 	t.server, rejected = s.connect(r, admitted.id)
 	if rejected != nil {
-		s.reject(w, r, s.appealFor(r, rejected))
+		s.reject(w, r, rejected)
 		return false
 	}
 	stop()
 	upgrader := websocket.Upgrader{
-		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: subprotocols,
+		HandshakeTimeout: httpguard.HeaderTimeout, Subprotocols: []string{subprotocol},
 		WriteBufferSize: copyBuffer + blockPrefixes, WriteBufferPool: &serverWriteBuffers,
 		Error: func(w http.ResponseWriter, r *http.Request, _ int, err error) {
 			s.reject(w, r, &rejection{badRequest, err})

@@ -17,6 +17,7 @@ const (
 	unreachable
 	overloaded
 	refused // a certificate, a token, or another host without a login
+	tooOld
 )
 
 var reasons = [...]struct {
@@ -28,6 +29,7 @@ var reasons = [...]struct {
 	unreachable:   {"unreachable", http.StatusBadGateway},
 	overloaded:    {"overloaded", http.StatusServiceUnavailable},
 	refused:       {"refused", http.StatusUnauthorized},
+	tooOld:        {"too_old", http.StatusUpgradeRequired},
 }
 
 type counters struct {
@@ -67,7 +69,7 @@ func (s *Stats) Collect(out metrics.Series) {
 	out.Count("gateway_tunnels_opened_total", s.Opened, "Tunnels opened. A steady rise shows that a proxy closes idle connections.")
 	for _, r := range reasons {
 		out.With("reason", r.label).Count("gateway_tunnels_rejected_total", s.Rejected[r.label],
-			"Rejected handshakes: `bad_request`, `unknown_target`, `unreachable`, `overloaded` or `refused` (a token, an edge's certificate, or another host without a login).")
+			"Rejected handshakes: `bad_request`, `unknown_target`, `unreachable`, `overloaded`, `too_old` or `refused` (a token, an edge's certificate, or another host without a login).")
 	}
 	out.Count("gateway_requests_denied_total", s.DeniedRequests, "Requests of servers or operators, which the gateway does not pass on.")
 	out.Count("gateway_received_bytes_total", s.ReceivedBytes, "Bytes from edges, after compression, without TLS and WebSocket framing.")

@@ -75,15 +75,11 @@ type edgeConn struct {
 // newEdgeConn takes a result of endpoint.upgrade.
 func newEdgeConn(ws *websocket.Conn, socket net.Conn) *edgeConn {
 	c := &edgeConn{Conn: socket, stream: wsstream.Stream{WS: ws, Counts: new(wsstream.Counts)}, buffer: make([]byte, copyBuffer)}
-	var in io.Reader
-	in, c.out = &c.stream, &c.stream
-	if blocks, deltas := blocksIn(ws); blocks {
-		in = newInflater(in, deltas, func() bool {
-			c.compresses.Store(true)
-			return true
-		})
-		c.out = &compressor{to: c.out, enabled: c.compresses.Load, deflater: wsstream.Deflater{Keep: wsstream.Window, Deltas: deltas}}
-	}
+	in := newInflater(&c.stream, func() bool {
+		c.compresses.Store(true)
+		return true
+	})
+	c.out = &compressor{to: &c.stream, enabled: c.compresses.Load, deflater: wsstream.Deflater{Keep: wsstream.Window}}
 	c.next, c.stop = iter.Pull2(func(yield func(int, error) bool) {
 		socketOf(ws).(*pausingSocket).pause = yield
 		n, err := in.Read(c.buffer)

@@ -57,7 +57,7 @@ type tunnel struct {
 	cancel context.CancelFunc
 	ending atomic.Pointer[time.Timer] // runs once one direction has ended
 
-	inflater *wsstream.Inflater // nil without compression
+	inflater *wsstream.Inflater
 	fromEdge io.Reader
 	toServer io.Writer
 	toEdge   io.Writer
@@ -70,9 +70,7 @@ func (t *tunnel) start(ws *websocket.Conn) {
 	t.edge, t.socket = wsstream.Stream{WS: ws, Counts: &t.gateway.bytes}, socketOf(ws)
 	t.fromEdge, t.toEdge = &t.edge, timedWriter{&t.edge, ws.SetWriteDeadline}
 	t.toServer = timedWriter{t.server, t.server.SetWriteDeadline}
-	if blocks, deltas := blocksIn(ws); blocks {
-		t.compress(deltas)
-	}
+	t.compress()
 	if tcp, ok := t.visitor.Conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(keepAlive) // fails if the peer has gone, which the first read reports
 	}

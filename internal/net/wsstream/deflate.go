@@ -15,11 +15,8 @@ import (
 
 // A compressed stream is a series of blocks:
 //
-//	uvarint(2*length)    plain bytes, which never enter the compression context
-//	uvarint(2*length+1)  DEFLATE up to a sync flush, without its last four bytes
-//
-// A stream with delta blocks has 3*length in place of 2*length, and a third kind:
-//
+//	uvarint(3*length)    plain bytes, which never enter the compression context
+//	uvarint(3*length+1)  DEFLATE up to a sync flush, without its last four bytes
 //	uvarint(3*length+2)  the output of a deltaCoder
 //
 // Window bounds both the content of a compressed block, and how far it refers back into that of earlier ones.
@@ -36,15 +33,8 @@ const (
 	plainBlock = iota
 	deflateBlock
 	deltaBlock
+	kinds // the factor of the length in a block's prefix
 )
-
-// kinds returns the factor of the length in a block's prefix.
-func kinds(deltas bool) uint64 {
-	if deltas {
-		return deltaBlock + 1
-	}
-	return deflateBlock + 1
-}
 
 // ErrBlock is the error of a compressed block that an Inflater rejects.
 var ErrBlock = errors.New("a compressed block is damaged, too large, or precedes the login")
@@ -65,8 +55,7 @@ var (
 
 // A Deflater makes the compressed blocks of one stream.
 type Deflater struct {
-	Keep    int  // bytes of history, at most Window
-	Deltas  bool // the stream may have delta blocks
+	Keep    int // bytes of history, at most Window
 	id      uint64
 	stale   bool // a delta block has bypassed the context of its encoder
 	history []byte
@@ -83,7 +72,7 @@ func (d *Deflater) Append(dst, p []byte) []byte {
 // AppendSimilar is Append for content that probably has the layout of an earlier block. If it does, the block is a
 // delta block, and the stream takes 1.4 KB more at each end from then on.
 func (d *Deflater) AppendSimilar(dst, p []byte) []byte {
-	if !d.Deltas || len(p) == 0 || len(p) > min(maxDelta, d.Keep/2) {
+	if len(p) == 0 || len(p) > min(maxDelta, d.Keep/2) {
 		return d.Append(dst, p)
 	}
 	if d.delta == nil {
@@ -101,7 +90,7 @@ func (d *Deflater) AppendSimilar(dst, p []byte) []byte {
 	}
 	d.stale = true
 	var prefix [binary.MaxVarintLen16]byte
-	return slices.Insert(dst, start, d.appendPrefix(prefix[:0], deltaBlock, len(dst)-start)...)
+	return slices.Insert(dst, start, appendPrefix(prefix[:0], deltaBlock, len(dst)-start)...)
 }
 
 // deflate appends a DEFLATE block with p, which follows history.
@@ -126,16 +115,16 @@ func (d *Deflater) deflate(dst, history, p []byte) []byte {
 	_, _ = e.flate.Write(p) // a Buffer does not fail
 	_ = e.flate.Flush()
 	block := e.out.Bytes()[:e.out.Len()-len(syncMarker)]
-	return append(d.appendPrefix(dst, deflateBlock, len(block)), block...)
+	return append(appendPrefix(dst, deflateBlock, len(block)), block...)
 }
 
 // AppendPlain appends a plain block with p.
 func (d *Deflater) AppendPlain(dst, p []byte) []byte {
-	return append(d.appendPrefix(dst, plainBlock, len(p)), p...)
+	return append(appendPrefix(dst, plainBlock, len(p)), p...)
 }
 
-func (d *Deflater) appendPrefix(dst []byte, kind uint64, length int) []byte {
-	return binary.AppendUvarint(dst, kinds(d.Deltas)*uint64(length)+kind)
+func appendPrefix(dst []byte, kind uint64, length int) []byte {
+	return binary.AppendUvarint(dst, kinds*uint64(length)+kind)
 }
 
 // slide appends p to history, and keeps the last size bytes.
@@ -151,9 +140,8 @@ func slide(history, p []byte, size int) []byte {
 // An Inflater reads the content of a stream's blocks. It takes Window bytes from the first compressed one on.
 // Each error is permanent.
 type Inflater struct {
-	From   *bufio.Reader
-	Admit  func() bool // is asked before each compressed block
-	Deltas bool        // the stream may have delta blocks
+	From  *bufio.Reader
+	Admit func() bool // is asked before each compressed block
 
 	model   *deltaModel // nil until the first of them
 	last    int         // bytes in the last compressed block
@@ -185,7 +173,7 @@ func (f *Inflater) Read(p []byte) (n int, err error) {
 
 func (f *Inflater) nextBlock() error {
 	prefix, err := binary.ReadUvarint(f.From)
-	length, kind := prefix/kinds(f.Deltas), prefix%kinds(f.Deltas)
+	length, kind := prefix/kinds, prefix%kinds
 	if err != nil || kind == plainBlock {
 		f.plain = length
 		return err

@@ -58,8 +58,8 @@ func TestBadBlocksAreRejected(t *testing.T) {
 		"another stream's history": d.Append(nil, text),
 		"one byte too many":        new(Deflater).Append(nil, make([]byte, Window+1)),
 		"bomb":                     new(Deflater).Append(nil, make([]byte, 4<<20)),
-		"huge length":              binary.AppendUvarint(nil, 1<<40+1),
-		"no DEFLATE":               {3, 0xff},
+		"huge length":              binary.AppendUvarint(nil, kinds<<40+deflateBlock),
+		"no DEFLATE":               {kinds + deflateBlock, 0xff},
 	} {
 		if got, err := inflate(block); len(got) > 0 || !errors.Is(err, ErrBlock) {
 			t.Errorf("%s: got %d bytes and %v", name, len(got), err)

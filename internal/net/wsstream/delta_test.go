@@ -1,21 +1,15 @@
 package wsstream
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"slices"
 	"testing"
 )
-
-func inflateDeltas(blocks []byte) ([]byte, error) {
-	return io.ReadAll(&Inflater{From: bufio.NewReader(bytes.NewReader(blocks)), Admit: func() bool { return true }, Deltas: true})
-}
 
 // frameOf returns a header with a counter, eight random bytes, and a reading whose values vary in length.
 func frameOf(random *rand.Rand, i, layout int) []byte {
@@ -31,19 +25,19 @@ func frameOf(random *rand.Rand, i, layout int) []byte {
 
 func kindOf(block []byte) uint64 {
 	prefix, _ := binary.Uvarint(block)
-	return prefix % kinds(true)
+	return prefix % kinds
 }
 
 func TestFramesOfKnownLayoutsTakeLessThanWithDEFLATE(t *testing.T) {
 	for _, layouts := range []int{1, 4} {
-		random, d, old := rand.New(rand.NewPCG(1, 2)), Deflater{Keep: Window, Deltas: true}, Deflater{Keep: Window}
+		random, d, old := rand.New(rand.NewPCG(1, 2)), Deflater{Keep: Window}, Deflater{Keep: Window}
 		var blocks, deflated []byte
 		for i := range 500 {
 			p := frameOf(random, i, i%layouts)
-			blocks, deflated = d.AppendSimilar(blocks, p), old.AppendSimilar(deflated, p)
+			blocks, deflated = d.AppendSimilar(blocks, p), old.Append(deflated, p)
 		}
 		want, err := inflate(deflated)
-		got, deltaErr := inflateDeltas(blocks)
+		got, deltaErr := inflate(blocks)
 		if err != nil || deltaErr != nil || !bytes.Equal(got, want) || 4*len(blocks) > 3*len(deflated) {
 			t.Errorf("%d layouts: %d bytes, and %d with DEFLATE: %v, %v", layouts, len(blocks), len(deflated), err, deltaErr)
 		}
@@ -51,7 +45,7 @@ func TestFramesOfKnownLayoutsTakeLessThanWithDEFLATE(t *testing.T) {
 }
 
 func TestContentWithoutALayoutIsRarelyTried(t *testing.T) {
-	source, d, p, tried := rand.NewChaCha8([32]byte{}), Deflater{Keep: Window, Deltas: true}, make([]byte, 300), 0
+	source, d, p, tried := rand.NewChaCha8([32]byte{}), Deflater{Keep: Window}, make([]byte, 300), 0
 	for range 1000 {
 		if d.delta == nil || d.delta.skip == 0 {
 			tried++
@@ -83,7 +77,7 @@ func TestStreamsWithAllKindsOfBlockKeepTheirContent(t *testing.T) {
 		if random.IntN(20) == 0 {
 			p = bytes.Repeat(p, 100)[:max(Window>>random.IntN(14)-random.IntN(3), 0)]
 		}
-		s.Keep, s.Deltas, s.want = Window>>(i%4), true, append(s.want, p...)
+		s.Keep, s.want = Window>>(i%4), append(s.want, p...)
 		start := len(s.blocks)
 		switch random.IntN(10) {
 		case 0:
@@ -96,7 +90,7 @@ func TestStreamsWithAllKindsOfBlockKeepTheirContent(t *testing.T) {
 		seen[kindOf(s.blocks[start:])]++
 	}
 	for i, s := range streams {
-		if got, err := inflateDeltas(s.blocks); err != nil || !bytes.Equal(got, s.want) {
+		if got, err := inflate(s.blocks); err != nil || !bytes.Equal(got, s.want) {
 			t.Errorf("stream %d has changed: %v", i, err)
 		}
 	}
@@ -125,7 +119,7 @@ func TestTheFormatOfDeltaBlocksIsFixed(t *testing.T) {
 		want = append(want, frameOf(random, i, i/8%2*(i%4))...)
 	}
 	blocks, _ := hex.DecodeString(stream)
-	if got, err := inflateDeltas(blocks); err != nil || !bytes.Equal(got, want) {
+	if got, err := inflate(blocks); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("got %q and %v", got, err)
 	}
 }
@@ -135,27 +129,27 @@ func TestBadDeltaBlocksAreRejected(t *testing.T) {
 	block := func(last, length int, rewind bool) []byte {
 		c := deltaCoder{rangeCoder: newRangeEncoder(nil), deltaModel: new(deltaModel)}
 		c.codeStart(last, length, rewind)
-		d, content := Deflater{Keep: Window, Deltas: true}, c.finish()
+		d, content := Deflater{Keep: Window}, c.finish()
 		var blocks []byte
 		if last > 0 {
 			blocks = d.Append(nil, bytes.Repeat([]byte(text), Window)[:last])
 		}
-		return append(d.appendPrefix(blocks, deltaBlock, len(content)), content...)
+		return append(appendPrefix(blocks, deltaBlock, len(content)), content...)
 	}
 	for name, c := range map[string]struct{ last, length int }{
 		"empty": {0, 0}, "no history": {0, 5}, "too long": {maxDelta + 1, maxDelta + 1}, "beyond the window": {Window, 1},
 	} {
-		if got, err := inflateDeltas(block(c.last, c.length, true)); len(got) != c.last || !errors.Is(err, ErrBlock) {
+		if got, err := inflate(block(c.last, c.length, true)); len(got) != c.last || !errors.Is(err, ErrBlock) {
 			t.Errorf("%s: got %d bytes and %v", name, len(got), err)
 		}
 	}
-	if got, err := inflateDeltas(block(len(text), 5, false)); string(got) != text || !errors.Is(err, ErrBlock) {
+	if got, err := inflate(block(len(text), 5, false)); string(got) != text || !errors.Is(err, ErrBlock) {
 		t.Errorf("no distance: got %q and %v", got, err)
 	}
 }
 
 func TestADeltaBlockAllocatesNothingAtItsSender(t *testing.T) {
-	d, p, block := Deflater{Keep: Window, Deltas: true}, frameOf(rand.New(rand.NewPCG(1, 2)), 0, 0), make([]byte, 0, Window)
+	d, p, block := Deflater{Keep: Window}, frameOf(rand.New(rand.NewPCG(1, 2)), 0, 0), make([]byte, 0, Window)
 	d.AppendSimilar(block, p)
 	if n := testing.AllocsPerRun(100, func() { p[11]++; block = d.AppendSimilar(block[:0], p) }); n > 0 || kindOf(block) != deltaBlock {
 		t.Errorf("%v allocations for %x", n, block)
@@ -166,9 +160,9 @@ func TestADeltaBlockAllocatesNothingAtItsSender(t *testing.T) {
 func FuzzDeltas(f *testing.F) {
 	f.Add([]byte("\x05\xff\x08\x80\x01\x10a\x00\x20b\x81\x03c\xc2"))
 	f.Fuzz(func(t *testing.T, input []byte) {
-		d, p := Deflater{Keep: 1 << 10, Deltas: true}, frameOf(rand.New(rand.NewPCG(1, 2)), 0, 3)
+		d, p := Deflater{Keep: 1 << 10}, frameOf(rand.New(rand.NewPCG(1, 2)), 0, 3)
 		blocks, want := d.AppendSimilar(nil, p), slices.Clone(p)
-		if got, _ := inflateDeltas(slices.Concat(blocks, input)); len(got) > len(p)+len(input)*Window/2 {
+		if got, _ := inflate(slices.Concat(blocks, input)); len(got) > len(p)+len(input)*Window/2 {
 			t.Errorf("%d bytes have become %d", len(input), len(got))
 		}
 		for input = input[:min(len(input), 3000)]; len(input) >= 3; input = input[3:] {
@@ -178,7 +172,7 @@ func FuzzDeltas(f *testing.F) {
 				blocks, want = d.AppendSimilar(blocks, p), append(want, p...)
 			}
 		}
-		if got, err := inflateDeltas(blocks); err != nil || !bytes.Equal(got, want) {
+		if got, err := inflate(blocks); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("the stream has changed: %v", err)
 		}
 	})

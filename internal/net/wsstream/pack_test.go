@@ -10,7 +10,7 @@ import (
 
 func TestAPackedHistoryIsSmallAndStillServesItsStream(t *testing.T) {
 	var link bytes.Buffer
-	d, f := Deflater{Keep: Window, Deltas: true}, Inflater{From: bufio.NewReader(&link), Admit: func() bool { return true }, Deltas: true}
+	d, f := Deflater{Keep: Window}, Inflater{From: bufio.NewReader(&link), Admit: func() bool { return true }}
 	for i := range 300 {
 		sent := fmt.Appendf(nil, `{"code":105,"opaque":%d,"extFields":{"topic":"telemetry"},"language":"GO","version":475}`, i)
 		switch i % 5 {

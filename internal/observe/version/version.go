@@ -11,6 +11,9 @@ import (
 // stamp is set by the linker: -X github.com/sluicemq/sluice/internal/observe/version.stamp=1.2.3.
 var stamp string
 
+// OldestPeer is the oldest release whose hosts work with this one.
+const OldestPeer = "0.0.2211"
+
 // Info identifies a build.
 type Info struct {
 	Version  string // the stamp, else the module version, else "(devel)"

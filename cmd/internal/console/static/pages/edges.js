@@ -139,7 +139,7 @@ function reportedProblems(e, live) {
     return e.problems.filter((p) => !liveCodes.includes(p.code)).map((p) =>
       note(TONES[p.level], el("b", {}, visible(p.reason)), el("br"), muted(`[${visible(p.code)}] ${p.fix}`)));
   }
-  if (e.state !== "online") return note("", "It sends no reports here: it is an older release, or reports to another broker.");
+  if (e.state !== "online") return note("", "It sends no reports here, and may report to another broker.");
   if (isReconnecting(e)) return note("warning", "It has no connection to this broker at the moment.");
   if (isUnreachable(e, live)) return note("warning", `It does not respond. Its last contact was ${ago(e.silent_ns)}.`);
   return liveCodes.length === 0 && note("good", "No problems reported.");
