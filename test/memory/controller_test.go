@@ -42,6 +42,7 @@ type fakeReplica struct {
 func (r *fakeReplica) report() election.Report {
 	record := r.client.View().Record
 	report := election.Report{Group: r.group, Cluster: "DefaultCluster", Member: r.member, Term: record.Term, LatestTerm: record.Term, End: record.Term << 30}
+	report.Incarnation = "run"
 	if record.Term <= r.lostTerm {
 		report.End /= 2
 		return report

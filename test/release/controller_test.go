@@ -3,8 +3,11 @@
 package release
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"path/filepath"
 	"reflect"
@@ -158,11 +161,16 @@ func simulateGroups(t *testing.T, voters []*member, prefix string, groups int, s
 			client := election.NewClient(election.ClientOptions{
 				Controllers: peerAddresses(voters),
 				Dial: func(ctx context.Context, address string) (net.Conn, error) {
-					return wire.Security{}.DialController(ctx, sockets.OrSystem(nil), address)
+					conn, err := wire.Security{}.DialController(ctx, sockets.OrSystem(nil), address)
+					if err != nil {
+						return nil, err
+					}
+					return &timedViews{Conn: conn}, nil
 				},
 				Report: func() election.Report {
 					record := known.Load()
 					r := election.Report{Group: name, Member: election.Member{Copy: self}, Term: record.Term, LatestTerm: record.Term}
+					r.Incarnation = "simulated"
 					r.Master = record.Master == self
 					r.Served = record.Term > 0 && !r.Master
 					if r.Master && record.InSync.Version < setVersion {
@@ -191,4 +199,36 @@ func simulateGroups(t *testing.T, voters []*member, prefix string, groups int, s
 	if t.Failed() {
 		t.FailNow()
 	}
+}
+
+// A timedViews adds the time to each view of a controller. The working tree's client would refuse an old one without it.
+type timedViews struct {
+	net.Conn
+	unread bytes.Buffer
+}
+
+func (c *timedViews) Read(p []byte) (int, error) {
+	if c.unread.Len() == 0 {
+		if err := c.readFrame(); err != nil {
+			return 0, err
+		}
+	}
+	return c.unread.Read(p)
+}
+
+func (c *timedViews) readFrame() error {
+	var length uint32
+	if err := binary.Read(c.Conn, binary.BigEndian, &length); err != nil {
+		return err
+	}
+	text := make([]byte, length)
+	if _, err := io.ReadFull(c.Conn, text); err != nil {
+		return err
+	}
+	if length > 0 && !bytes.Contains(text, []byte(`"time":`)) { // an empty frame repeats the last one
+		text = append([]byte(`{"time":1,`), text[1:]...)
+	}
+	c.unread.Write(binary.BigEndian.AppendUint32(nil, uint32(len(text))))
+	c.unread.Write(text)
+	return nil
 }

@@ -22,6 +22,9 @@ func TestBrokerPairUpgrade(t *testing.T) {
 		traffic.awaitMore()
 		connect(t, master.rocketmq, admin).commitOffset("early", history.Topic, 1)
 		pair[1].awaitSavedOffset("broker", "early")
+		if released != newest {
+			upgradeReplicas(how, pair...)
+		}
 		upgradePair(t, released, pair, how, traffic)
 		traffic.verify(pair...)
 		connect(t, master.rocketmq, admin).expectOffset("early", history.Topic, 1)
@@ -45,6 +48,7 @@ func TestSidecarPairUpgrade(t *testing.T) {
 		traffic.awaitMore()
 		if released != newest {
 			how.stop(c.Child)
+			upgradeReplicas(how, pair...)
 			c.start(current)
 		}
 		upgradePair(t, released, pair, how, traffic)
@@ -60,11 +64,8 @@ func TestSidecarPairUpgrade(t *testing.T) {
 }
 
 // upgradePair restarts the slave, promotes it, restarts the other replica, and promotes that again. Replicas of an older
-// release than the newest restart together, before the promotions.
+// release than the newest have restarted together, and are only promoted.
 func upgradePair(t *testing.T, released *version, pair []*member, how shutdown, traffic *traffic) {
-	if released != newest {
-		upgradeReplicas(how, pair...)
-	}
 	for _, m := range []*member{pair[1], pair[0]} {
 		if released == newest {
 			upgradeReplicas(how, m)

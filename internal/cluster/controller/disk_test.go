@@ -24,7 +24,7 @@ func (b *testbed) connectReplica() (client *election.Client, stop func()) {
 			return wire.Security{}.DialController(ctx, b.network, address)
 		},
 		Report: func() election.Report {
-			return election.Report{Group: "watcher", Member: election.Member{Copy: election.Copy{Store: "s"}}}
+			return election.Report{Group: "watcher", Member: election.Member{Copy: election.Copy{Store: "s"}}, Incarnation: "run"}
 		},
 	}
 	for _, h := range b.hosts {

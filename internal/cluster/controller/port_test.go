@@ -37,7 +37,7 @@ func (b *testbed) runReplicas(groups int) (stop func()) {
 		return wire.Security{}.ClientStream(raw)
 	}
 	for i := range 2 * groups {
-		report := election.Report{Group: fmt.Sprint(i / 2), Member: election.Member{Copy: election.Copy{ID: int64(i % 2), Store: fmt.Sprint(i)}}}
+		report := election.Report{Group: fmt.Sprint(i / 2), Member: election.Member{Copy: election.Copy{ID: int64(i % 2), Store: fmt.Sprint(i)}}, Incarnation: "run"}
 		client := election.NewClient(election.ClientOptions{Controllers: addresses, Dial: dial, Report: func() election.Report { return report }})
 		running.Go(func() { client.Run(ctx) })
 	}

@@ -13,7 +13,7 @@ func anyReport(*Report) bool { return true }
 
 // wentBack reports whether a replica has less than it has reported before.
 func (s *situation) wentBack(r *Report) bool {
-	return r.Incarnation != "" && r.Saved.Compare(s.record.Member(r.Copy).Saved) < 0
+	return r.Saved.Compare(s.record.Member(r.Copy).Saved) < 0
 }
 
 // counts reports whether a replica is a member of the in-sync set, and still has what it had.

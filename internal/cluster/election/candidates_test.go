@@ -9,9 +9,9 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 )
 
-// current describes a replica of the present revision that has no master.
+// current describes a replica that has no master.
 func current(id int64, changes ...func(*Report)) Report {
-	return report(id, append([]func(*Report){func(r *Report) { r.Incarnation, r.Fenced = "run", true }}, changes...)...)
+	return report(id, append([]func(*Report){func(r *Report) { r.Fenced = true }}, changes...)...)
 }
 
 func sawFence(r *Report)  { r.LatestTerm = 6 }

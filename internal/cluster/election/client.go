@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/observe/version"
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 )
@@ -54,9 +55,7 @@ type link struct {
 	due     wake.Signal
 	view    *View // nil while it is not connected
 	problem string
-	// revision is that of the last view, and stays when the connection ends.
-	revision int
-	// told is the time in that view, which arrived at toldAt.
+	// told is the time in the last view, which arrived at toldAt. Both stay when the connection ends.
 	told, toldAt time.Time
 }
 
@@ -130,6 +129,8 @@ func (c *Client) converse(ctx context.Context, l *link) error {
 		case view == nil:
 		case view.Error != "":
 			return errors.New(view.Error)
+		case view.Time == 0:
+			return fmt.Errorf("it runs a release before %s; upgrade it", version.OldestPeer)
 		case view.Voters > 0 && 2*view.Voters <= len(c.links):
 			// Two such clusters would each elect a master.
 			return fmt.Errorf("its cluster has %d of the %d configured controllers; give all of them the same controller.peers", view.Voters, len(c.links))
@@ -180,7 +181,7 @@ func (c *Client) publish(l *link, view *View, err error) {
 		c.newest = view.Record
 	}
 	if view != nil {
-		l.revision, l.told, l.toldAt = view.Revision, time.UnixMilli(view.Time), time.Now()
+		l.told, l.toldAt = time.UnixMilli(view.Time), time.Now()
 	}
 	close(c.changed)
 	c.changed = make(chan struct{})
@@ -241,29 +242,16 @@ func (c *Client) AwaitLeader(ctx context.Context, timeout time.Duration) View {
 	return view
 }
 
-// Revision returns the lowest revision of the controllers. One that has never responded counts as 0.
-func (c *Client) Revision() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	lowest := Revision
-	for _, l := range c.links {
-		lowest = min(lowest, l.revision)
-	}
-	return lowest
-}
-
-// Clocks returns the controllers' clocks that are set, for a monotonic clock that now shows uptime. outdated reports
-// that a connected controller ignores Report.ClockWrong.
-func (c *Client) Clocks(uptime time.Duration) (clocks []clock.Setting, outdated bool) {
+// Clocks returns the controllers' clocks that are set, for a monotonic clock that now shows uptime.
+func (c *Client) Clocks(uptime time.Duration) (clocks []clock.Setting) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.links {
 		if clock.IsSet(l.told) {
 			clocks = append(clocks, clock.Setting{Zero: l.told.Add(time.Since(l.toldAt) - uptime).UnixMilli()})
 		}
-		outdated = outdated || l.view != nil && l.view.Time == 0
 	}
-	return clocks, outdated
+	return clocks
 }
 
 // Contact describes a Client's connections.

@@ -14,7 +14,7 @@ func copyOf(id int64) Copy { return Copy{ID: id, Store: fmt.Sprint("store-", id)
 
 // report describes a slave of term 5 that has lost its master, unless changes say otherwise.
 func report(id int64, changes ...func(*Report)) Report {
-	r := Report{Group: "g", Member: Member{Copy: copyOf(id), Address: fmt.Sprint("host-", id)}, Term: 5, LatestTerm: 5, End: 100}
+	r := Report{Group: "g", Member: Member{Copy: copyOf(id), Address: fmt.Sprint("host-", id)}, Term: 5, LatestTerm: 5, End: 100, Incarnation: "run"}
 	for _, change := range changes {
 		change(&r)
 	}

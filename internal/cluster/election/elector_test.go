@@ -235,8 +235,9 @@ func TestMisconfiguredReplicasAreToldWhy(t *testing.T) {
 	withSite(t, func(s *site) {
 		s.pair()
 		for want, f := range map[string]*fake{
-			"the replica at host-2 already has replication.id 2": s.connect(report(2, func(r *Report) { r.Address = "elsewhere" })),
-			"its cluster has 1 of the 3 configured controllers":  s.connect(report(3), "127.0.0.1:1", "127.0.0.1:2"),
+			"the replica at host-2 already has replication.id 2":      s.connect(report(2, func(r *Report) { r.Address = "elsewhere" })),
+			"its cluster has 1 of the 3 configured controllers":       s.connect(report(3), "127.0.0.1:1", "127.0.0.1:2"),
+			"this replica runs a release before 0.0.2211; upgrade it": s.connect(report(5, func(r *Report) { r.Incarnation = "" })),
 			"lacks the group": s.connect(report(4, func(r *Report) { r.Group = "" })),
 		} {
 			if c := f.Contact(); c.Connected != 0 || !strings.Contains(strings.Join(c.Problems, "\n"), want) || f.View().Record.Term != 0 {

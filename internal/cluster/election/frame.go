@@ -8,6 +8,8 @@ import (
 	"io"
 	"slices"
 	"time"
+
+	"github.com/sluicemq/sluice/internal/observe/version"
 )
 
 // ServiceByte is the first byte that a replica sends on a controller's peer port, after the handshake.
@@ -78,6 +80,8 @@ func (r *Report) check() error {
 	switch {
 	case r.Group == "" || r.Store == "" || r.ID < 0:
 		return errors.New("the report lacks the group, the id or the store")
+	case r.Incarnation == "":
+		return fmt.Errorf("this replica runs a release before %s; upgrade it", version.OldestPeer)
 	case slices.ContainsFunc(texts, tooLong):
 		return fmt.Errorf("a name or address has more than %d bytes", maxText)
 	case r.Term < 0 || r.LatestTerm < r.Term || r.LatestTerm > maxCounter || len(r.Peers) > maxReplicas:

@@ -103,7 +103,7 @@ type Record struct {
 	// Term rises with each election. Master won the last one, and may have failed since.
 	Term   int64 `json:"term"`
 	Master Copy  `json:"master"`
-	// Incarnation is the one with which Master won.
+	// Incarnation is the one with which Master won. A stored record may lack it.
 	Incarnation string `json:"incarnation,omitempty"`
 	// Fence is the next term while its election is open, and otherwise 0. Replicas that see it leave the master of Term.
 	Fence int64 `json:"fence,omitempty"`
@@ -142,7 +142,7 @@ type Report struct {
 	// End is the end of its log.
 	End int64 `json:"end"`
 	// Incarnation is a random id that changes whenever the log may have become shorter, as by a restart.
-	// It is empty for a replica of revision 0, which reports neither progress nor fences.
+	// A replica without it is too old, because it reports neither progress nor fences.
 	Incarnation string `json:"incarnation,omitempty"`
 	// Restarted is true until the process has led, or has caught up with a master.
 	Restarted bool `json:"restarted,omitempty"`
@@ -206,7 +206,7 @@ type Claim struct {
 	Force bool `json:"force,omitempty"`
 }
 
-// Revision counts the compatible additions to the protocol. Controllers of revision 0 know neither quorums nor fences.
+// Revision counts the compatible additions to the protocol. A master of 0.0.2211 uses no quorum unless each View has it.
 const Revision = 1
 
 // A View is what a controller tells a replica.
@@ -220,7 +220,7 @@ type View struct {
 	Leader bool `json:"leader,omitempty"`
 	// Fault says why an election cannot rely on this controller's vote, if so.
 	Fault string `json:"fault,omitempty"`
-	// Time is what the controller's clock shows, in ms since 1970. A controller without it ignores Report.ClockWrong.
+	// Time is what the controller's clock shows, in ms since 1970. A controller without it is too old.
 	Time int64 `json:"time,omitempty"`
 
 	// Only the Raft leader sets these fields.

@@ -55,14 +55,13 @@ func (r *Replica) forgetClocks(former, present []wire.Peer) {
 // reportClock adds the verdict on this replica's clock to its report.
 func (e *elections) reportClock(report *election.Report) {
 	c := e.r.o.Store.Clock
-	controllers, outdated := e.client.Clocks(c.Read().Uptime)
+	controllers := e.client.Clocks(c.Read().Uptime)
 	if !clockWrong(c, controllers) {
 		e.clockRightAt.Store(new(time.Now()))
 		return
 	}
 	rightAt := e.clockRightAt.Load()
 	report.ClockWrong = !report.Master || rightAt == nil || time.Since(*rightAt) >= clockGrace
-	report.Failing = report.Failing || report.ClockWrong && outdated
 }
 
 // clockWrong reports whether a replica's clock is unset, or unconfirmed and against the majority of the replicas. Where

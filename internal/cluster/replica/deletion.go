@@ -136,10 +136,9 @@ type limitsFrame struct {
 
 // A limitsExchange sends and receives limits and profiles on one connection. One goroutine may do each.
 type limitsExchange struct {
-	r         *Replica
-	conn      *wire.Conn
-	peer      wire.Peer
-	supported bool // by the peer
+	r    *Replica
+	conn *wire.Conn
+	peer wire.Peer
 
 	sentAt   time.Time
 	sent     *Profile
@@ -148,7 +147,7 @@ type limitsExchange struct {
 }
 
 func (r *Replica) exchangeLimits(conn *wire.Conn, theirs *wire.Hello) *limitsExchange {
-	return &limitsExchange{r: r, conn: conn, peer: theirs.Peer, supported: theirs.Revision >= 1, closedAt: new(atomic.Pointer[time.Time])}
+	return &limitsExchange{r: r, conn: conn, peer: theirs.Peer, closedAt: new(atomic.Pointer[time.Time])}
 }
 
 // close records the end of the connection.
@@ -165,7 +164,7 @@ func (e *limitsExchange) run(ctx context.Context) error {
 }
 
 func (e *limitsExchange) sendIfDue(now time.Time) error {
-	if !e.supported || now.Sub(e.sentAt) < limitsInterval {
+	if now.Sub(e.sentAt) < limitsInterval {
 		return nil
 	}
 	e.sentAt = now

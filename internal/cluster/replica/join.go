@@ -45,6 +45,9 @@ func (s *slave) join(conn *wire.Conn, ours, theirs *wire.Hello) error {
 		r.delisted.Store(true)
 		_ = r.meta.update(func(m *meta) { m.Promotable = false }) // the next join or heartbeat tries again
 	}
+	if err := checkRelease(theirs); err != nil {
+		return err
+	}
 	if err := checkSettings(ours, theirs); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
 	"github.com/sluicemq/sluice/internal/net/rawsocket"
+	"github.com/sluicemq/sluice/internal/observe/version"
 )
 
 // hello describes this replica.
@@ -50,6 +51,14 @@ func checkIdentity(ours, theirs *wire.Hello) error {
 		return needsOperator("replication.group differs: %q at %s and %q at %s", ours.Group, ours.Address, theirs.Group, theirs.Address)
 	case ours.ID == theirs.ID:
 		return needsOperator("the replicas at %s and %s both have replication.id %d", ours.Address, theirs.Address, ours.ID)
+	}
+	return nil
+}
+
+// checkRelease returns an error if a peer is too old to be this replica's master or slave. Its term still counts.
+func checkRelease(theirs *wire.Hello) error {
+	if theirs.Revision == 0 {
+		return needsOperator("the replica at %s runs a release before %s; upgrade it", theirs.Address, version.OldestPeer)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/cluster/replica/wire"
@@ -145,6 +146,58 @@ func TestImpossibleOffsetsDoNotCount(t *testing.T) {
 			})
 		})
 	}
+}
+
+// sendHelloOfRevision0 greets as a replica of 0.0.1086 does.
+func sendHelloOfRevision0(conn *wire.Conn, hello wire.Hello) error {
+	hello.Version = wire.Version
+	return wire.SendJSON(conn, wire.Greeting, hello)
+}
+
+func TestMasterRefusesASlaveThatIsTooOld(t *testing.T) {
+	withGroup(t, 2, 1, func(g *group, h []*host) {
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		hello := h[1].hello()
+		hello.Follow = true
+		h[1].stop()
+		raw, err := g.network.Dial(g.t.Context(), h[0].Addr())
+		must(g.t, err)
+		conn, err := wire.Security{}.Client(raw)
+		must(g.t, err)
+		defer conn.Close()
+		must(g.t, sendHelloOfRevision0(conn, hello))
+		_, err = conn.ReceiveHello()
+		must(g.t, err)
+		_, err = conn.Expect(wire.Tombstones, maxControlFrame)
+		wantError(g.t, err, hello.Address, "runs a release before 0.0.2211; upgrade it")
+	})
+}
+
+func TestSlaveRefusesAMasterThatIsTooOld(t *testing.T) {
+	withGroup(t, 2, 1, func(g *group, h []*host) {
+		g.startAll()
+		g.awaitInSync(h[0], h[1])
+		hello := h[0].hello()
+		h[0].stop()
+		listener, err := g.network.Listen(hello.Address)
+		must(g.t, err)
+		defer func() { must(g.t, listener.Close()) }()
+		raw, err := listener.Accept()
+		must(g.t, err)
+		conn, err := wire.Security{}.Server(raw)
+		must(g.t, err)
+		defer conn.Close()
+		_, err = conn.ReceiveHello()
+		must(g.t, err)
+		must(g.t, sendHelloOfRevision0(conn, hello))
+		synctest.Wait()
+		status := h[1].Status()
+		if status.State != Stopped {
+			g.t.Errorf("the slave is %v, want %v", status.State, Stopped)
+		}
+		wantError(g.t, errors.New(status.Problem), hello.Address, "runs a release before 0.0.2211; upgrade it")
+	})
 }
 
 func TestRepeatedDepartureIsLoggedOnce(t *testing.T) {

@@ -14,10 +14,10 @@ import (
 // save and confirmBarriers.
 
 // quorumOf returns the quorum of a set with that many slaves: a majority, and at least min_in_sync. It is 0 if that
-// is the whole set, or if a slave or a controller could not hold the election that a quorum needs.
+// is the whole set, or if the election that a quorum needs is impossible: without controllers, or with Apache's slave.
 func (s *syncSet) quorumOf(slaves int) int {
 	quorum := max(s.minInSync, (slaves+1)/2+1)
-	if quorum > slaves || slices.ContainsFunc(s.members, func(m *member) bool { return m.state != outside && !m.fences }) || !s.store.quorums() {
+	if quorum > slaves || slices.ContainsFunc(s.members, func(m *member) bool { return m.state != outside && m.copy.ID == apacheID }) || !s.store.quorums() {
 		return 0
 	}
 	return quorum

@@ -31,13 +31,12 @@ var errNoRelay = errors.New("this replica follows no master that accepts relayed
 type relayTarget struct {
 	following context.Context // ends with the slave's connection
 	address   string
-	revision  int
 	dials     chan struct{}
 }
 
 // relayTo makes master the target of DialMaster until ctx ends.
 func (s *slave) relayTo(ctx context.Context, master *wire.Hello) {
-	s.relay.Store(&relayTarget{ctx, master.Address, master.Revision, make(chan struct{}, maxRelayDials)})
+	s.relay.Store(&relayTarget{ctx, master.Address, make(chan struct{}, maxRelayDials)})
 }
 
 // awaitRelayTarget returns the master. It waits for one only in the first moments without, as in a hand-over.
@@ -61,9 +60,6 @@ func (r *Replica) DialMaster(ctx context.Context, client netip.AddrPort) (net.Co
 	target, err := r.awaitRelayTarget(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if target.revision < 1 {
-		return nil, errNoRelay
 	}
 	select {
 	case target.dials <- struct{}{}:

@@ -41,7 +41,7 @@ func (r *Replica) repairSources(ctx context.Context) iter.Seq[spool.Fetch] {
 func (r *Replica) dialForRepair(ctx context.Context, address string) spool.Fetch {
 	ours := r.hello()
 	ours.Repair = true
-	conn, theirs, err := r.dial(ctx, address, ours)
+	conn, _, err := r.dial(ctx, address, ours)
 	if err != nil {
 		if errors.Is(err, errSelf) {
 			err = nil
@@ -50,10 +50,7 @@ func (r *Replica) dialForRepair(ctx context.Context, address string) spool.Fetch
 	}
 	context.AfterFunc(ctx, conn.Close)
 	conn.SetTimeout(hungDisk)
-	switch {
-	case theirs.Revision < 1:
-		err = errors.New("it runs a release that cannot supply records")
-	case len(ours.Epochs) == 0:
+	if len(ours.Epochs) == 0 {
 		err = errors.New("this replica has not joined a master yet")
 	}
 	source := &repairSource{conn: conn, address: address, limit: r.store.Load().spool.SegmentBytes(), err: err}
@@ -115,7 +112,7 @@ func (r *Replica) serveRepairs(conn *wire.Conn, s *store, ours, theirs *wire.Hel
 
 // logFrameType returns the type of the frame for size bytes of raw data that cover [offset, next) of the log.
 func (s *sender) logFrameType(offset, next int64, size int) wire.Type {
-	if end := offset + int64(size); end < next && s.revision >= 1 && !s.spool.EndsSegment(end-blankHeaderSize) {
+	if end := offset + int64(size); end < next && !s.spool.EndsSegment(end-blankHeaderSize) {
 		return wire.LogToDamage
 	}
 	return wire.Log

@@ -30,12 +30,11 @@ const (
 
 // A sender streams the store to one slave, and receives its acknowledgements.
 type sender struct {
-	m        *master
-	spool    *spool.Spool
-	session  *session
-	conn     *wire.Conn
-	revision int // of the slave's protocol
-	limits   *limitsExchange
+	m       *master
+	spool   *spool.Spool
+	session *session
+	conn    *wire.Conn
+	limits  *limitsExchange
 
 	// sentLog and sentSequence are raised before the write, and bound what the slave may acknowledge.
 	sentLog      atomic.Int64
@@ -66,7 +65,7 @@ func (m *master) serveSlave(conn *wire.Conn, ours, theirs *wire.Hello) {
 		defer context.AfterFunc(ctx, conn.Close)()
 		conn.SetTimeout(m.r.silenceTimeout())
 		parts.Go(func() { conn.KeepAlive(ctx, m.r.heartbeatInterval()) })
-		s := &sender{m: m, spool: m.store.spool, session: session, conn: conn, revision: theirs.Revision, limits: m.r.exchangeLimits(conn, theirs)}
+		s := &sender{m: m, spool: m.store.spool, session: session, conn: conn, limits: m.r.exchangeLimits(conn, theirs)}
 		defer s.limits.close()
 		offset, err := s.admit(ours, theirs)
 		if err == nil {
@@ -85,10 +84,12 @@ func (m *master) serveSlave(conn *wire.Conn, ours, theirs *wire.Hello) {
 
 // admit returns the log offset from which the slave continues, or wire.WantSeed.
 func (s *sender) admit(ours, theirs *wire.Hello) (int64, error) {
+	if err := checkRelease(theirs); err != nil {
+		return 0, err
+	}
 	if err := checkSettings(theirs, ours); err != nil {
 		return 0, err
 	}
-	s.m.set.setRevision(s.session.member, theirs.Revision)
 	// The slave is recorded before it can get anything, so that a restart of this master asks it for its term.
 	if err := s.m.r.meta.update(func(m *meta) { m.addPeer(theirs.Peer) }); err != nil {
 		return 0, err
@@ -236,9 +237,6 @@ func (s *sender) sendPass() (busy bool, err error) {
 	caughtUp := s.sentLog.Load() >= end
 	if caughtUp && s.feed == nil {
 		s.feed, stateBusy = s.m.store.source.Attach(s.session.more.Notify), true
-		if s.revision >= 1 {
-			s.feed.SendManifest()
-		}
 	}
 	return stateBusy || !caughtUp || s.waiting != nil, s.sendHeartbeat(now)
 }

@@ -39,8 +39,6 @@ type member struct {
 	copy  election.Copy // the id is apacheID for an Apache slave
 	state membership
 	acked position
-	// fences is true for a slave whose revision can take part in the election of a quorum.
-	fences bool
 	// goal is the end of the stream at goalTime. It is renewed whenever the slave reaches it.
 	goal     position
 	goalTime time.Time
@@ -263,8 +261,6 @@ func (s *syncSet) halt() {
 		s.wakeWaiters()
 	})
 }
-
-func (s *syncSet) setRevision(m *member, revision int) { s.change(func() { m.fences = revision > 0 }) }
 
 func (s *syncSet) setMinInSync(n int) { s.change(func() { s.minInSync = n }) }
 

@@ -15,8 +15,8 @@ type setStore interface {
 	// copyOf returns the name under which a slave is listed.
 	copyOf(id int64, store string) election.Copy
 	start() startingSet
-	// elects reports whether controllers that can be reached elect from the list, and quorums whether all of them
-	// know quorums. Neither blocks.
+	// elects reports whether controllers that can be reached elect from the list, and quorums whether the list
+	// may have a quorum. Neither blocks.
 	elects() bool
 	quorums() bool
 	// prepare is called before a write. After an error there is none.
@@ -123,8 +123,8 @@ func (*controllerSet) copyOf(id int64, store string) election.Copy {
 	return election.Copy{ID: id, Store: store}
 }
 
-func (s *controllerSet) elects() bool  { return s.client.View().Leader }
-func (s *controllerSet) quorums() bool { return s.client.Revision() > 0 }
+func (s *controllerSet) elects() bool { return s.client.View().Leader }
+func (*controllerSet) quorums() bool  { return true }
 
 // prepare waits for a Raft leader, because a proposal binds the master even if it cannot be confirmed. Before a
 // removal it also waits while this master's own disk holds up the stream. Its slaves must stay electable then.
@@ -167,8 +167,7 @@ func (s *controllerSet) write(ctx context.Context, next roster) error {
 	version := s.propose(next)
 	s.client.Notify()
 	_, err = s.client.Await(ctx, func(v election.View) bool {
-		// A controller that has been downgraded drops the quorum.
-		return v.Record.Term == s.term && v.Record.Master == s.self && v.Record.InSync.Version == version && v.Record.InSync.Quorum == next.quorum
+		return v.Record.Term == s.term && v.Record.Master == s.self && v.Record.InSync.Version == version
 	})
 	if err != nil {
 		return fmt.Errorf("%w within %s", errUnconfirmed, s.r.silenceTimeout())

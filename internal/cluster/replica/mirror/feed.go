@@ -3,6 +3,7 @@ package mirror
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
 	"slices"
 )
 
@@ -36,7 +37,6 @@ type Feed struct {
 	sent     int // bytes of the write queue[0] that are in earlier chunks
 	chunk    Chunk
 	err      error
-	manifest bool // the slave accepts opNote
 }
 
 // Attach starts a feed. ready is called whenever Next may have more to return. It runs with the
@@ -46,6 +46,7 @@ func (s *Source) Attach(ready func()) *Feed {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f.snapshot, f.err = newSnapshot(s.store); f.err == nil {
+		f.snapshot.notes = slices.Sorted(maps.Keys(s.expected))
 		s.buffer.feeds = append(s.buffer.feeds, f)
 	}
 	ready()
@@ -124,7 +125,7 @@ func (f *Feed) addChange(c *change) error {
 		f.chunk.LogEnd = max(f.chunk.LogEnd, c.logEnd)
 	}
 	switch {
-	case !needed, o.kind == opNote && !f.manifest:
+	case !needed:
 	case o.kind == opWrite:
 		p := f.chunk.addWrite(o.name, o.offset+int64(f.sent), int64(c.size-f.sent))
 		if err := c.read(p, f.sent); err != nil {

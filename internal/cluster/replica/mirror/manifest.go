@@ -82,15 +82,6 @@ func (s *Source) checkSnapshot() error {
 	return nil
 }
 
-// SendManifest makes the feed include the manifest, which slaves before wire.Revision 1 reject. Call it before Next.
-func (f *Feed) SendManifest() {
-	f.source.mu.Lock()
-	defer f.source.mu.Unlock()
-	if f.manifest = true; f.snapshot != nil {
-		f.snapshot.notes = slices.Sorted(maps.Keys(f.source.expected))
-	}
-}
-
 // KeepManifest makes the target repeat the master's manifest in that of its store. Call it before Apply.
 func (t *Target) KeepManifest(files *state.Store) { t.manifest = files }
 

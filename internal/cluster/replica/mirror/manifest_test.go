@@ -50,7 +50,6 @@ func TestPowerCutOfASlaveLooksLikeNoLoss(t *testing.T) {
 	must(t, edge.Save(state.JSON(struct{}{})))
 
 	sl := attach(t, s, fsys, dir)
-	sl.feed.SendManifest()
 	sl.target.KeepManifest(files)
 	beforeEveryCall(fsys, func() {
 		powerCut(t, fsys, rng, func(dir string) {
@@ -79,20 +78,5 @@ func TestSnapshotWithALostFileIsNotCommitted(t *testing.T) {
 	must(t, os.Remove(s.store.path("edge.json")))
 	if _, ok, err := s.Attach(func() {}).Next(); ok || err == nil || !strings.Contains(err.Error(), "lost edge.json") {
 		t.Errorf("got a chunk: %t, %v", ok, err)
-	}
-}
-
-func TestOlderSlaveGetsNoManifest(t *testing.T) {
-	s, masterFS := provingMaster(t)
-	edge := state.NewFile(masterFS, s.store.path("edge.json"), nil)
-	must(t, edge.Save(state.JSON(struct{}{})))
-	sl := attach(t, s, fastFS(), t.TempDir())
-	files := openFiles(t, fastFS(), sl.dir)
-	sl.target.KeepManifest(files)
-	sl.drain()
-	must(t, edge.Save(state.JSON(struct{}{})))
-	sl.drain()
-	if got := files.Replicated(); len(got) > 0 || sl.sequence != s.Sequence() {
-		t.Errorf("the slave expects %v, and has change %d of %d", got, sl.sequence, s.Sequence())
 	}
 }

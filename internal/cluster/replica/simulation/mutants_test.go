@@ -26,7 +26,7 @@ var mutations = []mutation{
 	{"the master proposes a set that lags", "replica/quorum.go", "!s.proven(next)", "false", anyLoss},
 	{"an election hears too few", "election/candidates.go", "set.Quorum + 1", "set.Quorum", anyLoss},
 	{"an election fences nobody", "election/candidates.go", "r.Fenced && (r.LatestTerm > s.record.Term || s.led(r))", "true", anyLoss},
-	{"a restored member counts", "election/candidates.go", `r.Incarnation != "" && `, "false && ", anyLoss},
+	{"a restored member counts", "election/candidates.go", "r.Saved.Compare(s.record.Member(r.Copy).Saved) < 0", "false", anyLoss},
 	{"a restarted member does not wait for the others", "election/decide.go", "case s.gathering && ", "case false && ", anyLoss},
 	{
 		"the master shrinks the set without consent", "replica/quorum.go",

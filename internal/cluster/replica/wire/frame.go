@@ -60,7 +60,7 @@ const (
 	Peers
 )
 
-// Frames of both sides from revision 1 on. They follow Join.
+// Frames of both sides. They follow Join.
 const (
 	// Limits has the sender's deletion.Limits as JSON. A master adds the clocks of its other slaves.
 	Limits Type = iota + 20
@@ -68,7 +68,7 @@ const (
 	Profile
 )
 
-// Frames of revision 1 that repair a log.
+// Frames that repair a log.
 const (
 	// Fetch asks for the log offsets [A, B). It follows a Hello with Repair, from any replica.
 	Fetch Type = 24

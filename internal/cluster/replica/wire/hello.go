@@ -10,7 +10,7 @@ import (
 // Version is the version of the protocol. Replicas of different versions reject each other.
 const Version = 1
 
-// Revision counts the compatible additions to the protocol. A replica sends a peer only the frames of that peer's revision.
+// Revision counts the compatible additions to the protocol. A replica neither follows nor serves a peer without any.
 const Revision = 1
 
 // Limits of a Hello.
