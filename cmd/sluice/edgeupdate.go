@@ -79,7 +79,7 @@ func updateEdges(ctx context.Context, c *client.Client, u *enroll.Update, stderr
 	_, err = eachFleet(ctx, c, &where{}, func(call fleet.Caller) error {
 		err := call.Decode(ctx, protocol.NewRequest(protocol.UpdateEdges, nil, body), &all)
 		if errors.Is(err, fleet.ErrUnsupported) {
-			return errors.New("it cannot update edges, and keeps to their tokens' topics; upgrade it to this version of Sluice")
+			return errors.New("it cannot update edges: it is Apache's broker or a sidecar")
 		}
 		return err
 	})

@@ -46,8 +46,7 @@ func newGaps() *cobra.Command {
 		if stream != "" {
 			report.Gaps = slices.DeleteFunc(report.Gaps, func(g ledger.Gap) bool { return g.Stream != stream })
 			maps.DeleteFunc(report.Lost, func(name string, _ map[ledger.Cause]ledger.Loss) bool { return name != stream })
-			// A process of an earlier release lists no streams.
-			if len(report.Gaps) == 0 && report.Streams != nil && !slices.Contains(report.Streams, stream) {
+			if len(report.Gaps) == 0 && !slices.Contains(report.Streams, stream) {
 				return usagef("there is no stream %q; the streams are %s", stream, strings.Join(report.Streams, ", "))
 			}
 		}

@@ -90,11 +90,6 @@ func (l locator) askProcess(ctx context.Context) (contact node.Contact, err erro
 	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
 	defer cancel()
 	err = l.process.callLocal(ctx, http.MethodGet, node.ContactRoute, nil, &contact)
-	if isNotServed(err) { // an earlier release
-		var listeners map[node.ListenerName]string
-		err = l.process.callLocal(ctx, http.MethodGet, node.ListenersRoute, nil, &listeners)
-		contact = node.ContactAt(listeners)
-	}
 	if err != nil {
 		return node.Contact{}, fmt.Errorf("cannot find the local server: %w", err)
 	}

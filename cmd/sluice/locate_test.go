@@ -22,7 +22,7 @@ func TestLocateTheLocalServer(t *testing.T) {
 	s, down := startSidecar(t), harness.FreeAddr(t)
 	up := listenAndClose(t, nil)
 	wildcard := serveControlIn(t, map[string]func(*http.Request) (any, error){
-		node.ListenersRoute: respondWith(map[node.ListenerName]string{node.Namesrv: "[::]:7", node.SidecarRocketMQ: "10.0.0.1:8"}),
+		node.ContactRoute: respondWith(node.ContactAt(map[node.ListenerName]string{node.Namesrv: "[::]:7", node.SidecarRocketMQ: "10.0.0.1:8"})),
 	})
 	for name, tt := range map[string]struct{ nameServer, sidecar, data, want string }{
 		"name server first":         {up, s.addr, s.data, up},

@@ -52,7 +52,7 @@ them, it takes the message that blocks a queue now, and fails if there are sever
 		var done lanes.Skipped
 		err := ctl.call(cmd.Context(), http.MethodPost, "/v1/upstreams/skip", order, &done)
 		if isNotServed(err) {
-			return errors.New("the sidecar cannot skip a message: its version lacks this command, or it is not the master; upgrade it, or call the master")
+			return errors.New("the sidecar cannot skip a message: it is not the master; call the master")
 		}
 		if err != nil {
 			return ctl.completeError(err)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -18,8 +17,8 @@ import (
 // asked for one cursor, and for all if its process is new. For other brokers see plainloss.go.
 
 const (
-	// contactInterval keeps an older broker that gets no reports from listing the edge as quiet.
-	contactInterval = 200 * time.Second
+	// contactInterval is the time between the passes that start a session with a broker that has cursors.
+	contactInterval = 50 * time.Second
 	// unroutedFor is how long after its last use a broker is checked without a route. It is Apache's default retention.
 	unroutedFor = 72 * time.Hour
 )
@@ -36,13 +35,13 @@ func (s *Driver) Questions() forward.Questions {
 	}
 }
 
-// nextContact returns the zero time while keep-alives name the edge to all brokers with cursors.
+// nextContact returns the zero time if each broker with cursors has had a session.
 func (s *Driver) nextContact(last, _ time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.processes {
-		if p.session == nil || !p.session.long {
-			return last.Add(contactInterval / 4)
+		if p.session == nil {
+			return last.Add(contactInterval)
 		}
 	}
 	return time.Time{}
@@ -53,13 +52,11 @@ type brokerProcess struct {
 	conn    *brokerConn
 	session *session // of conn at that time, or nil
 	boot    int64
-	seenAt  time.Time
 }
 
-// current reports whether the process is known to run still, and need not hear from the edge.
+// current reports whether the process is known to run still.
 func (p *brokerProcess) current() bool {
-	s := p.session
-	return s != nil && !s.conn.Closed() && (s.long || s.reportedAt.Load() != nil || p.boot == 0 || time.Since(p.seenAt) < contactInterval)
+	return p.session != nil && !p.session.conn.Closed()
 }
 
 func (s *Driver) process(broker string) brokerProcess {
@@ -68,25 +65,14 @@ func (s *Driver) process(broker string) brokerProcess {
 	return s.processes[broker]
 }
 
+// setProcess records which process has returned a cursor.
 func (c *brokerConn) setProcess(broker string, boot int64) {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
 	if boot != c.s.processes[broker].boot {
 		c.s.AuditNow()
 	}
-	c.s.processes[broker] = brokerProcess{conn: c, session: c.session(), boot: boot, seenAt: time.Now()}
-}
-
-// observe records which process has returned a cursor, for a source that has reached landed at a site. Brokers of the
-// first release send no boot id. They get one here, which changes when a confirmed cursor has gone back.
-func (c *brokerConn) observe(broker string, cursor *forward.Cursor, site *forward.Site, landed int64) {
-	if cursor.Boot == 0 {
-		cursor.Boot = c.s.process(broker).boot
-		if site.Boot == cursor.Boot && cursor.Next < landed && site.Continues(c.s.cluster, broker, cursor) {
-			cursor.Boot = rand.Int64()
-		}
-	}
-	c.setProcess(broker, cursor.Boot)
+	c.s.processes[broker] = brokerProcess{conn: c, session: c.session(), boot: boot}
 }
 
 func (s *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (_ forward.ReadCursor, err error) {
@@ -102,7 +88,7 @@ func (s *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (_ forw
 			fallback = fallbackAddr(q.Site.Addr, time.Unix(q.LeftAt, 0))
 		}
 		conn, routed, err = s.reach(ctx, broker, topic, fallback)
-	case q.Site.Boot == known.boot && (known.boot != 0 || !q.Unchecked):
+	case q.Site.Boot == known.boot:
 		return nil, nil
 	}
 	return func() (forward.Cursor, error) {
@@ -115,7 +101,7 @@ func (s *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (_ forw
 		case err != nil:
 			return c, err
 		}
-		conn.observe(broker, &c, &q.Site, q.Landed)
+		conn.setProcess(broker, c.Boot)
 		if !q.Site.Continues(s.cluster, broker, &c) {
 			return c, forward.ErrNoCursor
 		}

@@ -72,7 +72,7 @@ func (p *publisher) open() (idempotent bool, err error) {
 	switch {
 	case err == nil:
 		cursor = &opened.Cursor
-		p.conn.observe(site.Broker, cursor, &st.Site, st.Landed)
+		p.conn.setProcess(site.Broker, cursor.Boot)
 	case !errors.Is(err, forward.ErrNoCursor):
 		return false, err
 	}

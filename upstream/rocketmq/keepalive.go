@@ -21,7 +21,7 @@ import (
 // connections for messages and to name servers close when they are idle.
 
 const (
-	// shortKeepAlive is within the two minutes after which Apache and older releases close a silent connection.
+	// shortKeepAlive is within the two minutes after which Apache's servers close a silent connection.
 	shortKeepAlive = 110 * time.Second
 	// longKeepAlive is for servers that know protocol.FieldKeepAlive. It is within the four minutes of strict NAT
 	// devices, and long enough for edge reports to replace the keep-alives.

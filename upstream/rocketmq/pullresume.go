@@ -56,7 +56,7 @@ func (p *puller) subscribe(ctx context.Context, route *client.Route) error {
 	return nil
 }
 
-// groupOffset returns the group's offset at the master. Earlier releases ignore fromEnrollment.
+// groupOffset returns the group's offset at the master. Apache's brokers ignore fromEnrollment.
 func (p *puller) groupOffset(ctx context.Context, fromEnrollment bool) (offset int64, known bool, err error) {
 	if !fromEnrollment {
 		return p.client.CommittedOffset(ctx, p.Group, p.queue)

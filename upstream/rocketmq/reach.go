@@ -52,7 +52,7 @@ func (s *Driver) Verify(ctx context.Context, topic string) error {
 	return err
 }
 
-// askTime is forward.Features.AskTime. Apache's brokers and earlier releases respond without a time.
+// askTime is forward.Features.AskTime. Apache's brokers respond without a time.
 func (s *Driver) askTime(ctx context.Context, topic string) error {
 	masters, err := s.findMasters(ctx, topic)
 	for _, addr := range masters {

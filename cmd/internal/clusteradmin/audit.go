@@ -44,7 +44,7 @@ func (s server) audit(ctx context.Context) ([]AuditEntry, error) {
 	case s.nameServer && errors.Is(err, fleet.ErrUnsupported), s.copiesItsMaster(err):
 		return nil, nil
 	case errors.Is(err, fleet.ErrUnsupported):
-		err = errors.New("it keeps no audit log; it is Apache's, or an earlier release of Sluice")
+		err = errors.New("it keeps no audit log; it is Apache's")
 	}
 	for i := range log.Entries {
 		log.Entries[i].Server = s.name

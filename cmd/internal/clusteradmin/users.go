@@ -145,7 +145,7 @@ func (s server) checkOldPasswords(ctx context.Context, name string) error {
 		return err
 	}
 	if _, ok := resp.Fields.Get(protocol.FieldOldPasswords); !ok {
-		return errors.New("this server cannot keep two passwords: it is Apache's, or an older release")
+		return errors.New("this server cannot keep two passwords: it is Apache's")
 	}
 	return nil
 }
