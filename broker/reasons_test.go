@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"errors"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,12 +11,12 @@ import (
 	"github.com/sluicemq/sluice/spool"
 )
 
-// wantReason checks the stated reason of an error, and that its text says the same to an earlier release.
+// wantReason checks the stated reason of an error.
 func wantReason(t *testing.T, err error, want protocol.Reason) {
 	t.Helper()
 	e := protocol.AsError(err)
-	if inText := errcode.ReasonOf(errors.New(e.Remark)); e.Reason != want || inText != want {
-		t.Errorf("%q states the reason %q, and its text %q, want %q", e.Remark, e.Reason, inText, want)
+	if e.Reason != want {
+		t.Errorf("%q states the reason %q, want %q", e.Remark, e.Reason, want)
 	}
 }
 

@@ -106,8 +106,8 @@ func (f *controlFlags) target() (target string) {
 
 // completeError is completeCommands for an error, which may be nil.
 func (f *controlFlags) completeError(err error) error {
-	if err == nil || !skipCommand.MatchString(err.Error()) {
-		return err
+	if err == nil {
+		return nil
 	}
-	return errors.New(f.completeCommands(err.Error()))
+	return plainError{f.completeCommands(err.Error()), err}
 }

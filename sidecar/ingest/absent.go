@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 )
@@ -21,7 +22,7 @@ func (d *Door) MaySendAbsent(c Client, topic string) error { return d.mayAbsent(
 func (d *Door) mayAbsent(c Client, topic string, actions rights.Actions) error {
 	users := d.rules.Load().Users
 	if _, listed := users[c.User]; len(users) > 0 && !listed {
-		return d.deny(protocol.Errorf(protocol.NoPermission, "the %s input has no user %.64q", d.name, c.User))
+		return d.deny(errcode.Errorf(protocol.NoPermission, errcode.UserRequired, "the %s input has no user %.64q", d.name, c.User))
 	}
 	if d.o.Access != nil {
 		if err := d.deny(d.o.Access.May(c.User, c.Addr.Addr(), rights.Topic, topic, actions)); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/net/throttle"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/rights"
 	"github.com/sluicemq/sluice/sockets"
@@ -153,7 +154,7 @@ func (d *Door) admitUser(r *rules, name string, knows func(password string) bool
 	if knows(u.Password) && u.Password != "" { // in this order, so that a stranger takes as long
 		return nil
 	}
-	return protocol.Errorf(protocol.NoPermission, "the %s input needs a login, and has no user %.64q with this password", d.name, name)
+	return errcode.Errorf(protocol.NoPermission, errcode.UserRequired, "the %s input needs a login, and has no user %.64q with this password", d.name, name)
 }
 
 // WantsCredentials reports whether a client must have a name and a password.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/fetch"
@@ -37,7 +38,7 @@ func (f fetcher) Reply(ctx context.Context, s fetch.Subscription, to fetch.Retur
 		return protocol.Errorf(protocol.ServiceNotAvailable, "cannot pass the reply to upstream %s: %v", s.Upstream, err)
 	}
 	if resp.ResponseCode() != protocol.Success {
-		return protocol.Errorf(resp.ResponseCode(), "upstream %s cannot deliver the reply: %s", s.Upstream, resp.Remark)
+		return errcode.Errorf(resp.ResponseCode(), errcode.ReasonOf(resp.Err()), "upstream %s cannot deliver the reply: %s", s.Upstream, resp.Remark)
 	}
 	return nil
 }

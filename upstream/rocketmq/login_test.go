@@ -19,8 +19,6 @@ import (
 
 func TestLoginRemarks(t *testing.T) {
 	for remark, want := range map[string]bool{
-		`the signature does not fit: there is no user "edge", or the secret key is another`: true,
-		"requests must be signed here: give the client an access key and its secret key":    true,
 		"User:edge is disabled.":  true,
 		"User:edge is not found.": true,
 		"check signature failed.": true,

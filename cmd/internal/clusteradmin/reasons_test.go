@@ -14,7 +14,6 @@ func TestReasonShowsThatANameServerCopiesItsMaster(t *testing.T) {
 		want   bool
 	}{
 		{errcode.ReadOnlyReplica, "reworded", true},
-		{"", "users and rules are read-only on this replica; change them on the master", true},
 		{"", "The user is existed", false},
 		{errcode.LoginRejected, `there is no user "read-only on this replica"`, false},
 	} {

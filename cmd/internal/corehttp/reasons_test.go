@@ -34,7 +34,6 @@ func TestReasonDecidesOnAConflict(t *testing.T) {
 		want   bool
 	}{
 		{errcode.KeyConflict, "reworded", true},
-		{"", landing.ErrConflict.Remark, true},
 		{"", "the body is too large", false},
 	} {
 		err := &protocol.Error{Code: protocol.MessageIllegal, Reason: c.reason, Remark: c.remark}

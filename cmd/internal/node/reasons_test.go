@@ -46,7 +46,6 @@ func TestGatewayStatesThatAHostIsListed(t *testing.T) {
 		if _, err := member.Credential(t.Context(), apply, token, nil); !errors.Is(err, errRecorded) {
 			t.Fatalf("the join ends with %v", err)
 		}
-		// Earlier releases look for the command.
 		if header.Get(errcode.ReasonHeader) != string(errcode.HostListed) || !strings.Contains(header.Get("Sluice-Error"), "sluice edge admit ") {
 			t.Errorf("the response has the header %v", header)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -335,7 +336,8 @@ func (m *master) watchLog() {
 }
 
 func (m *master) reviewSet() {
-	var logged error
+	const accepting = "messages are accepted again"
+	logged := accepting // the last line, which is not repeated
 	lastContact := time.Now()
 	for wake.Sleep(m.ctx, m.r.heartbeatInterval()) {
 		m.set.reviewAll()
@@ -352,13 +354,13 @@ func (m *master) reviewSet() {
 		} else if time.Since(lastContact) >= m.r.o.MaxLag {
 			m.abortService("stopping the service: this master has neither its slaves nor the controllers")
 		}
-		if sameReason(suspension, logged) || !m.serving.Load() {
-			continue
+		line, level := accepting, slog.LevelInfo
+		if suspension != nil {
+			line, level = "messages are rejected: "+suspension.Error(), slog.LevelError
 		}
-		if logged = suspension; suspension != nil {
-			m.r.log.Error("messages are rejected: " + suspension.Error())
-		} else {
-			m.r.log.Info("messages are accepted again")
+		if line != logged && m.serving.Load() {
+			logged = line
+			m.r.log.Log(m.ctx, level, line)
 		}
 	}
 }

@@ -141,19 +141,11 @@ func (s *syncSet) change(f func()) {
 	case s.stalled():
 		reason = fmt.Errorf("cannot remove a slave from the in-sync set: %w", s.saveErr)
 	}
-	if !sameReason(reason, s.suspension) {
+	if reason != nil || s.suspension != nil {
 		s.suspension = reason
 		s.target.Suspend(reason)
 	}
 	s.changed.Notify()
-}
-
-// sameReason compares by text, because each change of the set makes a new error.
-func sameReason(a, b error) bool {
-	if a == nil || b == nil {
-		return a == nil && b == nil
-	}
-	return a.Error() == b.Error()
 }
 
 // stalled reports whether commits wait for a removal that cannot be saved.

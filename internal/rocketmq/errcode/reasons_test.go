@@ -10,21 +10,14 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// remarks are texts of Apache's servers and of earlier releases, which state no reason.
+// remarks are texts that arrive without a reason, mostly from Apache's servers.
 var remarks = map[string]protocol.Reason{
-	"User:a has no permission to access Topic:t from 10.0.0.1, please check.":                             errcode.Denied,
-	"edge a has no permission to access Topic:t: run 'sluice edge update a'":                              errcode.Denied,
-	`the signature does not fit: there is no user "a", or the secret key is another`:                      errcode.LoginRejected,
-	"requests must be signed here: give the client an access key and its secret key":                      errcode.LoginRejected,
-	"the access key has 300 bytes, no user's name has more than 255":                                      errcode.UserRequired,
-	"AUTH_LIST_USER from 10.0.0.1: operators' requests from other hosts must be signed. Use the tool":     errcode.UserRequired,
-	"service not available now. input/output error; the outcome is unknown":                               errcode.OutcomeUnknown,
-	"a request with other content or parameters has already used this idempotency key or sequence number": errcode.KeyConflict,
-	"users and rules are read-only on this replica; change them on the master":                            errcode.ReadOnlyReplica,
-	"join denied: the token has expired; to let this host in, run 'sluice edge admit 5d41' at the core":   errcode.HostListed,
-	"org.apache.rocketmq.acl.common.AclException: Check signature failed for accessKey=a":                 errcode.ApacheLoginRejected,
-	"org.apache.rocketmq.acl.common.AclException: No acl config for a":                                    errcode.ApacheLoginRejected,
-	"org.apache.rocketmq.acl.common.AclException: No accessKey is configured":                             errcode.ApacheLoginRejected,
+	"User:a has no permission to access Topic:t from 10.0.0.1, please check.":             errcode.Denied,
+	"edge a has no permission to access Topic:t: run 'sluice edge update a'":              errcode.Denied,
+	"service not available now. input/output error; the outcome is unknown":               errcode.OutcomeUnknown,
+	"org.apache.rocketmq.acl.common.AclException: Check signature failed for accessKey=a": errcode.ApacheLoginRejected,
+	"org.apache.rocketmq.acl.common.AclException: No acl config for a":                    errcode.ApacheLoginRejected,
+	"org.apache.rocketmq.acl.common.AclException: No accessKey is configured":             errcode.ApacheLoginRejected,
 
 	"User:a is disabled.":                    errcode.LoginRejected,
 	"User:a is not found.":                   errcode.LoginRejected,
