@@ -67,7 +67,7 @@ func (c *contract) askCaps() forward.Caps {
 	must(c.t, c.sender.Features().Verify(c.t.Context(), upstreamTopics[0]))
 	b := forward.Batch{Source: forward.Source{Topic: "unused"}, Topic: upstreamTopics[0], Messages: forwardtest.Spooled(0, 1)}
 	spy := &capsSpy{Driver: c.sender.(forward.Driver)}
-	if _, err := forward.New(spy, nil).Send(c.t.Context(), b); !errors.Is(err, errConnected) {
+	if err := forward.New(spy, nil).Start(c.t.Context(), b).Wait().Err; !errors.Is(err, errConnected) {
 		c.t.Fatal(err)
 	}
 	return spy.caps

@@ -23,7 +23,7 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
-	"github.com/sluicemq/sluice/upstream/rocketmq"
+	rocketdriver "github.com/sluicemq/sluice/upstream/rocketmq"
 )
 
 // An apacheUpstream is Apache's broker with a client that configures and reads it directly.
@@ -97,7 +97,7 @@ func (a *apacheUpstream) set(t *testing.T, key, value, original string) (restore
 
 // A forwarding is a new sender and a new upstream topic with one queue.
 type forwarding struct {
-	*rocketmq.Driver
+	*rocketdriver.Driver
 	apache  *apacheUpstream
 	queue   protocol.MessageQueue
 	create  *protocol.CreateTopicRequest
@@ -120,12 +120,12 @@ func (a *apacheUpstream) forwardTo(t *testing.T, namesrv, topicType string) *for
 	if err := eventually(bootTime, func(ctx context.Context) error { return routed(ctx, a.namesrv, h.Topic) }); err != nil {
 		t.Fatal(err)
 	}
-	return &forwarding{RocketMQ: a.sender(t, namesrv), apache: a, create: h, namesrv: namesrv, queue: protocol.MessageQueue{Topic: h.Topic, BrokerName: "broker-a"}}
+	return &forwarding{Driver: a.sender(t, namesrv), apache: a, create: h, namesrv: namesrv, queue: protocol.MessageQueue{Topic: h.Topic, BrokerName: "broker-a"}}
 }
 
-func (a *apacheUpstream) sender(t *testing.T, namesrv string) *rocketmq.Driver {
+func (a *apacheUpstream) sender(t *testing.T, namesrv string) *rocketdriver.Driver {
 	t.Helper()
-	s, err := rocketmq.New(rocketmq.Options{NameServers: []string{namesrv}, Signer: a.signer, Timeout: bootTime})
+	s, err := rocketdriver.New(rocketdriver.Options{NameServers: []string{namesrv}, Signer: a.signer, Timeout: bootTime})
 	if err != nil {
 		t.Fatal(err)
 	}
