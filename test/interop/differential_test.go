@@ -83,6 +83,9 @@ var differ = map[string]string{
 	"change unknown name server setting": "code NO_PERMISSION, Apache's is SUCCESS",
 	"all offsets":                        "strict JSON where Apache writes fastjson's dialect",
 
+	// The table has the group's retry topic, with a queue as its key. Apache's is empty.
+	"lag of unread retries": "no strict JSON: invalid character '{' looking for beginning of object key string",
+
 	// Fields that only Apache's proxy looks at; and a refused pull has the same fields as any other.
 	"pull of no subscriber":     pullHeader,
 	"pull from the end":         pullHeader,
