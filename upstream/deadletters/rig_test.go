@@ -68,6 +68,7 @@ func newRig(t *testing.T, fsys segment.FS, root string, settings Settings) *rig 
 			return nil
 		},
 		Lost:       func(_ context.Context, l Loss) error { r.losses = append(r.losses, l); return nil },
+		Late:       func(Loss) {},
 		MayRetry:   func(string, time.Time) bool { return false },
 		Expendable: func(topic string) bool { return topic == "telemetry" },
 		Cursors: func() []spool.CursorInfo {

@@ -175,6 +175,8 @@ type Blockage struct {
 	Reason string    // the last response
 	// OthersPass means that other messages get through, so that it is rejected soon unless it gets through too.
 	OthersPass bool
+	// MayBeLogin is that of the SuspectError.
+	MayBeLogin bool
 	// Exhausted means that no other message is left to try.
 	Exhausted bool
 	// Pause is the wait before the next attempt, in place of a growing back-off.

@@ -73,6 +73,8 @@ type SuspectError struct {
 	Exact bool
 	// Ordered means that the receiver has a time window, and may refuse a message that a later one has overtaken.
 	Ordered bool
+	// MayBeLogin means that the server gives the same response to a wrong login.
+	MayBeLogin bool
 	// PauseStated means that Err is a *BusyError whose pause the server has named.
 	PauseStated bool
 

@@ -155,6 +155,7 @@ func (t *Transfer) follow() error {
 	since, _ := s.rule.Since(t.firstOffset())
 	t.result.Blocked = &Blockage{
 		Offset: t.firstOffset(), Since: since, Reason: e.Error(), OthersPass: a.Working, Exhausted: a.Exhausted, Pause: a.Pause,
+		MayBeLogin: e.MayBeLogin,
 	}
 	pauses := a.Pause > 0 || e.PauseStated
 	switch {

@@ -192,6 +192,7 @@ func (r *request) refusal(resp *response) error {
 	case r.target != "" && resp.status == http.StatusUnauthorized && !resp.fromInput() && r.t.Proven(): // it may lack its tenant
 		r.memory().unauthorized = !r.t.Probe
 		e := suspect(resp, relaySettings)
+		e.MayBeLogin = true
 		e.Definite = false // for a replay, since the login may be the cause
 		return withLetter(e, letter)
 	case r.target != "":

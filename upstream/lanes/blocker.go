@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
+	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/http/httpapi"
@@ -91,9 +92,9 @@ func (f *forwarder) newBlockerLocked(t *transmission, r forward.Result, offset i
 		return b
 	case b.paused && time.Since(b.since) < stallAfter:
 		return b
-	case !b.refused, !r.Blocked.OthersPass && health.Remedy(b.reason) != "": // the latter may be a rejected login
+	case !b.refused, !r.Blocked.OthersPass && t.meetsAllMessages(r):
 		b.overdue = b.since.Add(stallAfter)
-		b.suspect = errors.Is(r.Err, forward.ErrUnanswered) || !forward.Forbidden(r.Err) && health.Remedy(b.reason) == ""
+		b.suspect = errors.Is(r.Err, forward.ErrUnanswered) || !t.meetsAllMessages(r)
 		if b.series != "" && f.lane.lastAccepted().After(b.since) { // the same login works for other series
 			b.suspect = true
 		}
@@ -180,3 +181,23 @@ func (all entries) forgetFailures(b *blocker) {
 }
 
 func (b *blocker) is(m *cutMessage) bool { return m.forwarder == b.forwarder && m.offset == b.offset }
+
+// meetsAllMessages reports whether the batch has failed as any other would: on its way to the server, at the login, or
+// for lack of a topic or a right.
+func (t *transmission) meetsAllMessages(r forward.Result) bool {
+	failed, onNetwork := errors.AsType[*net.OpError](r.Err)
+	switch {
+	case r.Blocked != nil && r.Blocked.MayBeLogin:
+		return true
+	case r.Blocked == nil && t.sentAt.IsZero(): // it has not got past the look-ups and the login
+		return true
+	case onNetwork && (failed.Op == "dial" || failed.Timeout()), errors.As(r.Err, new(*net.DNSError)):
+		return true
+	case forward.Forbidden(r.Err), errcode.Is(r.Err, protocol.TopicNotExist):
+		return true
+	case t.sender.Link == nil:
+		return false
+	}
+	firstRejection, _ := t.sender.Link.Rejections()
+	return !firstRejection.IsZero()
+}

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,6 +108,7 @@ func (s *site) start() {
 		Send: func(ctx context.Context, to string, b []message.Message, kind deadletters.Attempt) (int, error) {
 			return s.Resend(ctx, to, b, kind)
 		},
+		Late:       func(deadletters.Loss) {},
 		MayRetry:   func(string, time.Time) bool { return false },
 		Lost:       func(context.Context, deadletters.Loss) error { return nil },
 		Expendable: func(string) bool { return false }})
@@ -310,7 +313,7 @@ func (hasty) Space(string) (int64, int64, error)         { return 1 << 40, 1 << 
 func (hastyFile) Sync() error                            { return nil }
 
 var (
-	errRefused = fmt.Errorf("%w: connection refused", forward.ErrUnavailable)
+	errRefused = fmt.Errorf("%w: %w", forward.ErrUnavailable, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED})
 	errSilence = errors.New("the sender says nothing until it is cut off")
 )
 
