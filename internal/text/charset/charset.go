@@ -51,7 +51,7 @@ func NewDecoder(declared string, start []byte) (*Decoder, error) {
 		return nil, errUTF32
 	case IsUTF16(start):
 		return &Decoder{unicode.BOMOverride(transform.Nop)}, nil
-	case startsWith(start, Mark), declared == "", declared == "us-ascii":
+	case startsWith(start, Mark), declared == "", declared == "us-ascii", declared == "ascii":
 		return nil, nil
 	}
 	named, err := htmlindex.Get(declared)
