@@ -59,14 +59,14 @@ type Role struct {
 // A Router takes the messages of a store to their upstreams. It is built in two steps, because Streams is the gate of
 // the engine that the other parts need: Open, and then Attach. It is safe for concurrent use after that.
 type Router struct {
-	Edge    *edge.Edge
-	Streams *streams.Table
-	Letters *deadletters.Store
+	Edge     *edge.Edge
+	Streams  *streams.Table
+	Letters  *deadletters.Store
+	Unrouted *UnroutedTopics
 
 	// Attach sets these.
-	Lanes    *lanes.Set
-	Monitor  *routestatus.Monitor
-	Unrouted *UnroutedTopics
+	Lanes   *lanes.Set
+	Monitor *routestatus.Monitor
 
 	o     Options
 	role  Role
@@ -79,6 +79,7 @@ type Router struct {
 // Open reads the state of forwarding, and starts nothing. The caller runs the spool for longer than the Router, and calls Close.
 func Open(o Options, sp *spool.Spool) (_ *Router, err error) {
 	r := &Router{o: o, spool: sp}
+	r.Unrouted = &UnroutedTopics{router: r, logged: map[string]bool{}}
 	r.settings.Store(&o.Settings)
 	r.o.Settings = Settings{} // or replaced senders would never be freed
 	r.Edge, err = edge.Open(edge.Options{Dir: o.Dir, FS: o.FS, Spool: sp, ID: o.EdgeID, IDPrefix: o.EdgeIDPrefix, Logger: o.Logger, CopyIDs: true})
@@ -114,7 +115,6 @@ func (r *Router) readers(topic string) []string {
 // Attach makes the parts that need the role's engine, which must not run yet.
 func (r *Router) Attach(role Role) (err error) {
 	r.role = role
-	r.Unrouted = &UnroutedTopics{router: r, logged: map[string]bool{}}
 	r.Lanes, err = lanes.New(lanes.Options{
 		Settings: r.Settings().lanes(), Dir: filepath.Join(r.o.Dir, "lanes"), FS: r.o.FS, Logger: r.o.Logger,
 		DelayLevels: r.o.DelayLevels, Handover: r.o.Barrier != nil,
