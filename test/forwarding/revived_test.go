@@ -18,6 +18,8 @@ import (
 	role "github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/lanerule"
+	"github.com/sluicemq/sluice/upstream/lanes"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -40,8 +42,8 @@ func (e *clockedEdge) boot() {
 	s, err := role.New(role.Options{
 		Dir: e.dir, HTTP: role.HTTPDoor{Listen: httpInput}, Sockets: sockets.SetOn(e.network),
 		Streams:   streams.Settings{Policies: []streams.Policy{{Name: orders, Topics: []string{orders}, TTL: 10 * time.Minute}}},
-		Lanes:     []role.LaneRule{{Topics: []string{orders}, Upstream: "core"}},
-		Upstreams: map[string]role.Upstream{"core": {Name: "core", Sender: sender}},
+		Lanes:     []lanerule.Rule{{Topics: []string{orders}, Upstream: "core"}},
+		Upstreams: map[string]lanes.Upstream{"core": {Name: "core", Sender: sender}},
 	}, sp)
 	must(e.t, err)
 	stopSpool, stopSidecar := e.run(sp.Run), e.run(s.Run)
