@@ -145,13 +145,13 @@ func (v *View) Table(out *strings.Builder, head string, rows [][]any) {
 		return
 	}
 	t := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
-	fmt.Fprintf(t, "\n%s\n", strings.ReplaceAll(head, ",", "\t"))
+	_, _ = fmt.Fprintf(t, "\n%s\n", strings.ReplaceAll(head, ",", "\t"))
 	for i, row := range rows {
 		if i == mostRows && !v.All {
-			fmt.Fprintf(t, "and %d more; --all lists them\n", len(rows)-i)
+			_, _ = fmt.Fprintf(t, "and %d more; --all lists them\n", len(rows)-i)
 			break
 		}
-		fmt.Fprintf(t, strings.Repeat("%v\t", len(row)-1)+"%v\n", row...)
+		_, _ = fmt.Fprintf(t, strings.Repeat("%v\t", len(row)-1)+"%v\n", row...)
 	}
-	_ = t.Flush() // into memory
+	_ = t.Flush() // these writes go to memory
 }
