@@ -27,7 +27,8 @@ type Loader struct {
 	Outside bool     // of the service: a secret that is out of reach is a note, not a problem
 	Overlay Overlay
 	Values  *redact.Values // collects the expanded variables and the logins; may be nil
-	// OldNames lets the file use the original names of renamed keys, as a saved last good configuration may.
+	// OldNames allows the original names of renamed keys. A last good configuration may have run with them, in its text,
+	// its variables or its flags.
 	// Variables and Set never can.
 	OldNames bool
 
@@ -129,10 +130,10 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := b.environ(l.Environ); err != nil {
+	if err := b.environ(l.Environ, l.OldNames); err != nil {
 		return nil, err
 	}
-	if err := b.set(l.Set); err != nil {
+	if err := b.set(l.Set, l.OldNames); err != nil {
 		return nil, err
 	}
 	if source := b.origins["roles"].Source; b.emptyFile && source != FromEnv && source != FromSet {
@@ -264,11 +265,12 @@ func (b *layers) took(s *source) {
 	b.problems = append(b.problems, s.problems...)
 }
 
-func (b *layers) environ(environ []string) error {
+func (b *layers) environ(environ []string, oldNames bool) error {
 	if !slices.ContainsFunc(environ, func(variable string) bool { return strings.HasPrefix(variable, envPrefix) }) {
 		return nil
 	}
 	s := b.newSource(Origin{Source: FromEnv})
+	s.oldNames = oldNames
 	names := b.variables()
 	var given []string
 	provider := env.Provider(".", env.Opt{
@@ -284,7 +286,7 @@ func (b *layers) environ(environ []string) error {
 			if n == nil {
 				return "", nil
 			}
-			if current != name {
+			if current != name && !oldNames {
 				s.problem(key, 0, "the variable has been renamed; write %s", current)
 				return "", nil
 			}
@@ -309,9 +311,10 @@ func (b *layers) environ(environ []string) error {
 }
 
 // set applies --set flags one by one, so that a later one wins over an earlier.
-func (b *layers) set(flags []string) error {
+func (b *layers) set(flags []string, oldNames bool) error {
 	for _, flag := range flags {
 		s := b.newSource(Origin{Source: FromSet})
+		s.oldNames = oldNames
 		flat := map[string]any{}
 		key, raw, found := strings.Cut(flag, "=")
 		key = s.currentName("", strings.TrimSpace(key), 0)

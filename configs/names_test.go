@@ -2,6 +2,7 @@ package configs
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -63,15 +64,30 @@ func TestSavedFileMayHaveOldNames(t *testing.T) {
 	}
 }
 
-func TestOldNameInAFlagOrVariableIsAnErrorEvenBesideASavedFile(t *testing.T) {
+var currentNames = strings.NewReplacer("lanes", "routes", "doors", "inputs", "mqtt.routes", "mqtt.topic_map",
+	"LANES", "ROUTES", "DOORS", "INPUTS", "MQTT_ROUTES", "MQTT_TOPIC_MAP")
+
+func wantSameSidecar(t *testing.T, old, current Loader) {
+	t.Helper()
+	const enableMQTT = "sidecar.inputs.mqtt.listen=127.0.0.1:1883" // which its topic map needs
+	old.Set = append(old.Set, enableMQTT)
+	current.Set = append(current.Set, enableMQTT)
+	got, want := load(t, old).Sidecar, load(t, current).Sidecar
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%v%v gives %+v, want %+v", old.Set, old.Environ, got, want)
+	}
+}
+
+func TestOldNameInAFlagOrVariableIsAnErrorExceptBesideASavedFile(t *testing.T) {
 	for flag, want := range map[string]string{
 		"sidecar.lanes=" + oneRoute:              "--set: sidecar.routes: the key sidecar.lanes has been renamed; write sidecar.routes",
 		"sidecar={lanes: " + oneRoute + "}":      "write routes",
 		"sidecar.doors.http.listen=":             "write sidecar.inputs.http.listen",
 		"sidecar.inputs.mqtt.routes=" + topicMap: "write sidecar.inputs.mqtt.topic_map",
 	} {
-		_, err := Loader{Set: []string{flag}, OldNames: true}.Load()
+		_, err := Loader{Set: []string{flag}}.Load()
 		wantProblems(t, err, want)
+		wantSameSidecar(t, Loader{Set: []string{flag}, OldNames: true}, Loader{Set: []string{currentNames.Replace(flag)}})
 	}
 	for variable, want := range map[string]string{
 		"SLUICE_SIDECAR_LANES=" + oneRoute:              "env SLUICE_SIDECAR_LANES: sidecar.routes: the variable has been renamed; write SLUICE_SIDECAR_ROUTES",
@@ -82,8 +98,9 @@ func TestOldNameInAFlagOrVariableIsAnErrorEvenBesideASavedFile(t *testing.T) {
 	} {
 		// A placeholder would excuse a variable that is merely unknown.
 		const file = "data: d${SLUICE_SIDECAR_DOORS_HTTP_LISTEN:-}"
-		_, err := Loader{File: "a.yaml", Environ: []string{variable}, OldNames: true}.Parse([]byte(file))
+		_, err := Loader{File: "a.yaml", Environ: []string{variable}}.Parse([]byte(file))
 		wantProblems(t, err, want)
+		wantSameSidecar(t, Loader{Environ: []string{variable}, OldNames: true}, Loader{Environ: []string{currentNames.Replace(variable)}})
 	}
 }
 

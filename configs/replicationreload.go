@@ -39,7 +39,7 @@ func (c *Config) liveReplicationKeys(role string) []string {
 // role, master or min_in_sync than fallback has. It ignores values that cannot be read.
 func (l Loader) CheckFallback(file []byte, fallback *Config) error {
 	var problems Problems
-	if b, err := l.fileLayers(file); err == nil && b.environ(l.Environ) == nil && b.set(l.Set) == nil {
+	if b, err := l.fileLayers(file); err == nil && b.environ(l.Environ, l.OldNames) == nil && b.set(l.Set, l.OldNames) == nil {
 		tree := b.merged()
 		for _, role := range storeRoles {
 			for _, setting := range fallback.liveReplicationKeys(role) {
