@@ -14,7 +14,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/version"
 )
 
-// edgeTooOld is reported when the gateway has refused an edge for its release within the last hour.
+// edgeTooOld is reported when the gateway has refused an edge for its release within the last hour, and that edge has not returned upgraded.
 var edgeTooOld = health.Kind{Code: "edge-too-old", Severity: health.Degraded,
 	Fix: "Upgrade Sluice on each such edge. Their messages wait in their spools. 'sluice edge list' has the versions that they have last reported."}
 
@@ -25,15 +25,23 @@ const tooOldShown = time.Hour
 // The cause is no enroll.Refusal, so the edge keeps its certificate, and retries as in an outage.
 func (s *Server) checkRelease(r *http.Request, id *enroll.Identity) *rejection {
 	offered := websocket.Subprotocols(r)
-	if slices.Contains(offered, subprotocol) || !slices.Contains(offered, firstSubprotocol) {
-		return nil
+	switch {
+	case slices.Contains(offered, subprotocol):
+		if last := s.lastTooOld.Load(); last != nil && last.edge == edgeName(r, id) { // it has been upgraded
+			s.lastTooOld.CompareAndSwap(last, nil)
+		}
+	case slices.Contains(offered, firstSubprotocol):
+		s.lastTooOld.Store(&lockout{edgeName(r, id), time.Now()})
+		return &rejection{tooOld, fleet.ErrTooOld}
 	}
-	name := "the one at " + httpguard.VisitorOf(r).Addr.Addr().Unmap().String()
+	return nil
+}
+
+func edgeName(r *http.Request, id *enroll.Identity) string {
 	if id != nil {
-		name = id.Edge
+		return id.Edge
 	}
-	s.lastTooOld.Store(&lockout{name, time.Now()})
-	return &rejection{tooOld, fleet.ErrTooOld}
+	return "the one at " + httpguard.VisitorOf(r).Addr.Addr().Unmap().String()
 }
 
 func (s *Server) tooOldProblems() []health.Problem {

@@ -52,6 +52,17 @@ func TestAnEdgeWithoutDeltaBlocksIsRefusedAsTooOld(t *testing.T) {
 	}
 }
 
+func TestTheUpgradeOfAnEdgeEndsItsProblem(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		s := newSite(t)
+		wantError(t, s.offer("sluice.v1"), fleet.ErrTooOld.Error())
+		must(t, s.offer("sluice.v3", "sluice.v1"))
+		if problems := s.gateway.Problems(); len(problems) > 0 {
+			t.Errorf("the problems are %+v, want none", problems)
+		}
+	})
+}
+
 func TestOtherClientsAreNotTakenForTooOld(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newSite(t)
