@@ -1,8 +1,6 @@
 package configs
 
-import (
-	"github.com/sluicemq/sluice/upstream/lanerule"
-)
+import "github.com/sluicemq/sluice/upstream/lanerule"
 
 // A Config is one whole, checked configuration. It is immutable once loaded: a reload makes a
 // new one.

@@ -29,7 +29,6 @@ type Loader struct {
 	Values  *redact.Values // collects the expanded variables and the logins; may be nil
 	// OldNames allows the original names of renamed keys. A last good configuration may have run with them, in its text,
 	// its variables or its flags.
-	// Variables and Set never can.
 	OldNames bool
 
 	machine *machine // nil: the one that runs the process
