@@ -55,6 +55,8 @@ final class Consume {
         consumer.setPollNameServerInterval(1000);
         consumer.setMaxReconsumeTimes(o.number("retries", -1));
         consumer.setSuspendCurrentQueueTimeMillis(10);
+        // By default, shutdown stores the offsets before the listener has returned from the last message.
+        consumer.setAwaitTerminationMillisWhenShutdown(120_000);
     }
 
     int run() throws Exception {
