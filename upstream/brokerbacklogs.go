@@ -40,6 +40,7 @@ type measurement struct {
 	end      int64            // of the log
 	oldest   int64            // the log offset of the first unsent message, or else end
 	capacity int64            // bytes; 0 if unknown
+	longest  int64            // the largest span of a route for which sidecars can wait
 	spans    map[string]int64 // the largest of each upstream that has a backlog, orphans included
 }
 
@@ -52,7 +53,7 @@ func (w *backlogWatch) admit(topic string) error {
 	m := w.latest.Load()
 	upstream, waits := m.Topics[topic]
 	if !waits {
-		return unread.LimitUndispatched(w.spool, w.broker)
+		return unread.LimitUndispatched(w.spool, w.broker, m.longest)
 	}
 	w.rejecting.Store(true)
 	// Every release retries after this code. A pause in the response would make them hold back their other topics too.
@@ -82,7 +83,6 @@ func (w *backlogWatch) measure() {
 		return
 	}
 	var routes []backpressure.Route
-	var longest int64
 	for q := range w.spool.Queues() {
 		for _, c := range q.Cursors() {
 			at, waits := w.logOffset(c)
@@ -92,12 +92,13 @@ func (w *backlogWatch) measure() {
 			r := backpressure.Route{Upstream: c.Name(), Topic: q.Topic(), Span: w.spool.RecordBytes(at, end)}
 			m.oldest, m.spans[r.Upstream] = min(m.oldest, at), max(m.spans[r.Upstream], r.Span)
 			if w.mayWait(r) {
-				routes, longest = append(routes, r), max(longest, r.Span)
+				routes = append(routes, r)
+				m.longest = max(m.longest, r.Span)
 			}
 		}
 	}
 	limit := backpressure.Limit(m.capacity, w.spool.SegmentBytes(), before != nil && len(before.Topics) > 0)
-	if m.capacity > 0 && longest > limit {
+	if m.capacity > 0 && m.longest > limit {
 		w.markHalted(routes)
 		m.Decision = backpressure.Decide(routes, limit)
 	} else {

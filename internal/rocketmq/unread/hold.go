@@ -49,6 +49,9 @@ func waitingBytes(capacity int64, waiting bool) int64 {
 	return limit
 }
 
+// undispatchedBytes returns how much edges may add that no measurement has seen yet: a third of the space that is left.
+func undispatchedBytes(capacity, kept int64) int64 { return max(capacity-kept, 0) / 3 }
+
 // largest returns the topics that hold most of the unread bytes: the fewest that make up four fifths, and those at
 // least half as large as the last of these. So topics of about one size share their fate, and the others
 // cannot add more than a quarter before they are among the largest.

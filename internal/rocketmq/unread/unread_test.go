@@ -57,6 +57,17 @@ func TestEdgesCannotFillTheStore(t *testing.T) {
 	}
 }
 
+// A dispatcher that lags hides messages from the measurement. An edge that sends all it may still leaves room for others.
+func TestUndispatchedMessagesCannotFillTheStore(t *testing.T) {
+	const capacity = 8 << 20
+	for measured := int64(0); measured < waitingBytes(capacity, false); measured += 1 << 10 {
+		stored := measured + undispatchedBytes(capacity, measured) + capacity/MeasuresPerStore
+		if stored > capacity/8*7 {
+			t.Fatalf("with %d bytes measured, an edge can fill %d of %d, want that an eighth stays free", measured, stored, capacity)
+		}
+	}
+}
+
 func TestMeterAgreesWithARecount(t *testing.T) {
 	fixture.Slow(t)
 	store, err := spool.Open(spool.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20, MaxMessageBytes: 1 << 10, Flush: spool.FlushAsync})

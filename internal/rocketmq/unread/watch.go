@@ -105,9 +105,10 @@ func (w *Watch) Admit(topic string) error {
 	if w.hasGrown(w.latest.Load()) {
 		w.measure()
 	}
-	holder, waits := w.latest.Load().waiting[topic]
+	m := w.latest.Load()
+	holder, waits := m.waiting[topic]
 	if !waits {
-		return LimitUndispatched(w.o.Spool, w.o.Broker)
+		return LimitUndispatched(w.o.Spool, w.o.Broker, m.total)
 	}
 	w.rejecting.Store(true)
 	// Every release retries after this code. A pause in the response would make edges hold back their other topics too.
@@ -117,9 +118,10 @@ func (w *Watch) Admit(topic string) error {
 
 // LimitUndispatched returns the response for an edge while too many messages are in no queue yet, and so in no
 // measurement, or else nil. While a flush or the dispatcher stalls, the requests in flight could fill a small store.
-func LimitUndispatched(store *spool.Spool, broker string) error {
+// kept is the bytes that the last measurement has found.
+func LimitUndispatched(store *spool.Spool, broker string, kept int64) error {
 	capacity := store.Capacity()
-	if capacity == 0 || store.RecordBytes(store.Dispatched(), store.End()) <= capacity/3 {
+	if capacity == 0 || store.RecordBytes(store.Dispatched(), store.End()) <= undispatchedBytes(capacity, kept) {
 		return nil
 	}
 	return protocol.Busy("broker %s is still storing earlier messages; try again in a second", broker)
