@@ -77,3 +77,16 @@ func lineWrite(rng *rand.Rand, n int, bad bool) write {
 	}
 	return w
 }
+
+// untimedLineWrite returns points without a timestamp, always of the same series. A bad point has a string in a field of numbers.
+func untimedLineWrite(rng *rand.Rand, n int, bad bool) write {
+	w := write{path: "/write?db=plant&precision=u"}
+	for i := range 2 + rng.IntN(3) {
+		w.body = fmt.Appendf(w.body, "reading,site=plant%d value=%d\n", i, 10*n+i)
+	}
+	if bad {
+		w.bad = badName(n)
+		w.body = fmt.Appendf(w.body, "reading,site=plant7 value=%q\n", w.bad)
+	}
+	return w
+}

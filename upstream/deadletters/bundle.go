@@ -114,7 +114,7 @@ func (s *Store) unpackLocked(ctx context.Context, e *entry, n int) error {
 		h, record, err := bundleOf(e.Upstream, ms[:1])
 		if err == nil {
 			h.Leftover, h.RetryUntil = e.Leftover, e.RetryUntil
-			err = s.addLocked(&entry{header: h, stage: waiting}, record)
+			err = s.addLocked(&entry{header: h, stage: waiting, replayed: e.replayed}, record)
 		}
 		if err != nil {
 			return err

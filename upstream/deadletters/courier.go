@@ -116,6 +116,9 @@ func (s *Store) attemptOf(letters []*entry) Attempt {
 	if !slices.ContainsFunc(letters, func(e *entry) bool { return e.retry != onTrial }) {
 		return TrialAttempt
 	}
+	if slices.ContainsFunc(letters, func(e *entry) bool { return e.retry != notRetried || e.Refusals == 0 && !e.replayed }) {
+		return RetryAttempt
+	}
 	return ReplayAttempt
 }
 

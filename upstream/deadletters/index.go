@@ -26,6 +26,8 @@ type entry struct {
 	header
 	stage stage
 	retry retry
+	// replayed marks a bundle that an operator has replayed since the start, and the letters that are unpacked from it.
+	replayed bool
 }
 
 // sendable reports whether the letter is part of a flight if nothing before it in its line is refused.

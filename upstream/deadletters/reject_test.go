@@ -198,3 +198,29 @@ func TestPowerCutLosesNoRecordOfAMessageThatIsDivided(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAnOperatorsOrderMakesAReplay(t *testing.T) {
+	fixture.Slow(t)
+	for _, byOperator := range []bool{false, true} {
+		inRig(t, Settings{MaxMessages: 100}, func(t *testing.T, r *rig) {
+			r.allowRetries(forward.Letter{})
+			send := r.o.Send
+			r.o.Send = func(ctx context.Context, name string, batch []message.Message, kind Attempt) (int, error) {
+				if (kind == ReplayAttempt) != byOperator {
+					t.Errorf("by an operator: %t; the kind is %d", byOperator, kind)
+				}
+				return send(ctx, name, batch, kind)
+			}
+			for ; r.cursor < 150; r.cursor++ { // some become a bundle
+				r.must(nil, r.reject(fmt.Sprint("a", r.cursor), forward.Letter{Retry: !byOperator}))
+			}
+			if byOperator {
+				r.must(r.Replay(Selection{}))
+			}
+			r.settleTrials()
+			if len(r.landed) != 150 {
+				t.Errorf("by an operator: %t; %d have arrived", byOperator, len(r.landed))
+			}
+		})
+	}
+}

@@ -84,6 +84,11 @@ func (s *Store) Replay(c Selection) ([]Letter, error) {
 			return nil, fmt.Errorf("cannot replay dead letter %d: %w; restore its file, or run 'sluice dlq drop %[1]d'", e.ID, err)
 		}
 	}
+	s.update(func() {
+		for _, e := range chosen {
+			e.replayed = true
+		}
+	})
 	c.State = Replaying // bundles are on their way already, and the caller may want to wait for them too
 	_, sending, _ := s.index.choose(c)
 	shown = append(shown, slices.DeleteFunc(sending, func(l Letter) bool { return l.More == 0 })...)

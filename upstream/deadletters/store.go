@@ -64,13 +64,15 @@ type Attempt int
 
 // The kinds of attempt.
 const (
-	// ReplayAttempt is for letters that an upstream has refused before.
+	// ReplayAttempt is for letters that an upstream has refused before, and an operator has replayed.
 	ReplayAttempt Attempt = iota
 	// FirstAttempt is for messages that have only waited, behind a blocked key or for their due time. They are rejected
 	// only if other messages get through.
 	FirstAttempt
 	// TrialAttempt finds out whether retries may succeed; see Options.MayRetry. The first refusal ends it.
 	TrialAttempt
+	// RetryAttempt is a ReplayAttempt that no operator is known to have asked for.
+	RetryAttempt
 )
 
 // A Store keeps dead letters. Its methods may be called concurrently.

@@ -110,6 +110,12 @@ type Batch struct {
 	Unrefused bool
 	// Once says that a refusal of these dead letters needs no experiment, because they are tried again later.
 	Once bool
+	// Automatic says that no operator has asked for these dead letters to be sent.
+	Automatic bool
+	// Dates, if not nil, knows where an upstream contradicts the times of the messages.
+	Dates Dates
+	// Preferred, if not nil, is the ledger of the route's preferred upstream, whichever upstream gets the batch.
+	Preferred *Ledger
 	// Ledger, if not nil, is that of the preferred upstream, whose cursors the receiver has. Source is then as it is there.
 	Ledger *Ledger
 	// Peers, if not nil, names the other upstreams that store these messages in the same way, and says whether each still has
@@ -117,6 +123,12 @@ type Batch struct {
 	Peers func() map[string]bool
 	// Sending, if not nil, is called by Start before each request, and so after look-ups and logins.
 	Sending func()
+}
+
+// Dates is implemented by timestamps.View.
+type Dates interface {
+	// BornAtUpstream returns the born time of a message by an upstream's clock, in Unix milliseconds.
+	BornAtUpstream(m *message.Message) int64
 }
 
 // UpstreamTopic returns the name of the batch's topic upstream.

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -35,6 +36,7 @@ type client struct {
 	secrets *strings.Replacer // masks them in text from the server
 
 	allowance *link.Allowance[forward.Source]
+	responded atomic.Bool // the server has had the chance to tell its time
 }
 
 func newClient(o *Options, u *httpforward.URL, conns *pool) (*client, error) {
@@ -175,6 +177,7 @@ func (c *client) noteDate(h http.Header, took time.Duration) {
 	if date, err := time.Parse(http.TimeFormat, h.Get("Date")); err == nil && h.Get("Age") == "" {
 		c.pool.link.NoteTime(date, took)
 	}
+	c.responded.Store(true)
 }
 
 // exchange makes one request, and gives a slow server more time for the next.
@@ -200,7 +203,11 @@ func (c *client) serverResponds(ctx context.Context, host string) bool {
 	}
 	defer c.pool.put(conn)
 	defer conn.close() // servers allow a new connection a longer idle time
-	_, err = conn.exchange(ctx, &http.Request{Method: http.MethodOptions, URL: &url.URL{Host: host, Opaque: "*"}, Host: c.headers.Get("Host")}, call{})
+	began := time.Now()
+	resp, err := conn.exchange(ctx, &http.Request{Method: http.MethodOptions, URL: &url.URL{Host: host, Opaque: "*"}, Host: c.headers.Get("Host")}, call{})
+	if err == nil {
+		c.noteDate(resp.Header, time.Since(began))
+	}
 	return err == nil
 }
 
@@ -228,7 +235,10 @@ func (c *client) newRequest(call call) *http.Request {
 func (c *client) finish(call call, resp *reply, location *url.URL) *response {
 	r := &response{status: resp.StatusCode, header: resp.Header, redirected: call.redirected, cutOff: resp.broken, Report: resp.report}
 	if r.fromInput() { // it stores the requests of every API in the same way
-		r.Outcome, r.Invalid = httpapi.Confirmed, r.status == http.StatusBadRequest
+		r.Outcome, r.Invalid = httpapi.Unconfirmed, r.status == http.StatusBadRequest
+		if r.ok() {
+			r.Outcome = httpapi.Confirmed
+		}
 	} else if call.api != nil && !r.ok() {
 		r.Report = call.api.Explain(c.asReceived(call), &httpapi.Failure{Status: r.status, Header: r.header, Start: resp.start})
 		r.Invalid = r.Invalid && !call.redirected

@@ -2,9 +2,10 @@
 // message once (cursor.go). Any other server receives at least once.
 //
 //	publisher.go ─▶ round.go ─▶ encode.go, join.go ─▶ client.go ─▶ pool.go ─▶ link
+//	     ├─ points.go, overtaken.go
 //	     └─ request.go ─▶ package httpapi, classify.go, items.go, leftover.go, limits.go, portal.go
 //
-// Each source has one round of requests in flight. All locks but a source's State are leaves.
+// Each source has one round of requests in flight. Its State is locked before writeHistory.sending. All other locks are leaves.
 package http
 
 import (

@@ -137,7 +137,9 @@ func (e *entry) describe(c *call) {
 	if e.forInput {
 		prefix = "property."
 	} else {
-		for _, restored := range [...]string{httpprops.ContentType, httpprops.ContentEncoding, httpprops.RelayRequest, httpprops.RelayHeaders, httpprops.RelayCompression} {
+		for _, restored := range [...]string{
+			httpprops.ContentType, httpprops.ContentEncoding, httpprops.RelayRequest, httpprops.RelayHeaders, httpprops.RelayCompression, httpprops.RelayTime,
+		} {
 			delete(e.properties, restored)
 		}
 	}

@@ -38,6 +38,7 @@ func (r *request) judgeItems(resp *response) error {
 
 // judgeRecords settles a message with any number of records. Its error is the one that a retry most likely cures.
 func (r *request) judgeRecords(resp *response, m member, items []httpapi.Item) {
+	r.recordWrites(m, items)
 	rest := &remainder{key: m.key, offset: m.slot.Offset, certain: m.slot.FirstCopy}
 	if m.rest != nil {
 		rest.bad, rest.badReason, rest.conflict = slices.Clip(m.rest.bad), m.rest.badReason, m.rest.conflict

@@ -41,9 +41,9 @@ func (r *request) keepRequest(resp *response) {
 	rejected := r.members
 	if len(r.members) > 1 {
 		rejection.Reason = fmt.Sprintf("%s; that concerns %d messages which were sent as one%s", resp.text, len(r.members), replayWarning)
-		if r.t.KeepsContent {
-			rejection.Content, rejected = r.content(), r.members[:1]
-		}
+	}
+	if r.t.KeepsContent && (len(r.members) > 1 || r.dated) { // a replay must give the stored points the same times
+		rejection.Content, rejected = r.content(), r.members[:1]
 	}
 	r.mark(forward.Stored)
 	for _, m := range rejected {

@@ -33,6 +33,9 @@ func (p *publisher) memory() *memory {
 
 // Close implements forward.Publisher.
 func (p *publisher) Close() {
+	if p.weight > 0 {
+		p.history().sending.Release(p.weight)
+	}
 	if m := p.loaded; m != nil && (len(m.remainders)+len(m.unanswered)+len(m.found) > 0 || m.unauthorized) {
 		p.d.memories.Store(p.t.Source, m)
 	}

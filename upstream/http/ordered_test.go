@@ -1,12 +1,14 @@
 package http
 
 import (
+	"encoding/json"
 	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
@@ -60,6 +62,28 @@ func TestNoProbeOvertakesAnUntriedRequestOfRemoteWrite(t *testing.T) {
 		}
 		if len(dead) != 10 || waiting > 0 || len(samples) != 50 || !slices.IsSorted(samples) {
 			t.Errorf("dead letters %v, %d wait, samples %v", dead, waiting, samples)
+		}
+	})
+}
+
+// The server refuses an export with a point that is older than its newest, as Prometheus does.
+func TestExpiredExportsPassInOrderAtThePaceOfTheLink(t *testing.T) {
+	const expired, all = 130, 200
+	fixture.Bubble(t, func(t *testing.T) {
+		newest, stored := expired, 0
+		d := newServer(t, slowly(func(w http.ResponseWriter, r received) {
+			var export struct{ ResourceMetrics []int }
+			_ = json.Unmarshal([]byte(r.body), &export)
+			if slices.Min(export.ResourceMetrics) < newest {
+				http.Error(w, "out of bounds", http.StatusBadRequest)
+				return
+			}
+			newest, stored = slices.Max(export.ResourceMetrics), stored+len(export.ResourceMetrics)
+		})).driver(Options{URL: "/api/v1/otlp"})
+		began := time.Now()
+		dead, waiting := deliver(t, d, relayedWith(all, `{"resourceMetrics":[%d]}`, "/v1/metrics"))
+		if took := time.Since(began); len(dead) != expired || stored != all-expired || waiting > 0 || took > time.Minute {
+			t.Errorf("after %s, %d are stored, %d wait, and %d are dead letters", took, stored, waiting, len(dead))
 		}
 	})
 }

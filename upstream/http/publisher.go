@@ -32,6 +32,7 @@ type publisher struct {
 	t   *forward.Transfer
 
 	loaded *memory // nil until it is needed
+	weight int64   // that it holds of writeHistory.sending
 }
 
 // Open implements forward.Driver.
@@ -59,7 +60,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 // hasWindow reports whether a message is a relayed request of an API with a time window.
 func hasWindow(m *message.Message) bool {
 	r := httpapi.Relayed(m.Properties)
-	return r != nil && httpapi.Of(r).Ordered
+	return r != nil && r.HasWindow()
 }
 
 func (p *publisher) hasGapRecords() bool {
@@ -121,25 +122,36 @@ func (p *publisher) newRequest(ms []message.Message, slots []forward.Slot) (_ *r
 		return nil, err
 	}
 	ms, r.size = ms[:r.covered], len(r.call.body)
-	source := d.Ledger().SourceName(&st.Note)
+	r.source = d.Ledger().SourceName(&st.Note)
 	if r.ticketed {
-		r.call.header.Set(httpforward.HeaderSource, url.QueryEscape(source))
+		r.call.header.Set(httpforward.HeaderSource, url.QueryEscape(r.source))
 		r.call.header.Set(httpforward.HeaderTicket, strconv.FormatInt(st.Ticket, 10))
 	}
 	r.call.api = httpapi.Of(d.client.asReceived(r.call))
 	r.call.api.Prepare(r.call.url)
 	r.call.mayLackTenant = p.t.Unproven()
-	if property(&ms[0], httpprops.Leftover) != "" {
+	if property(&ms[0], httpprops.Leftover) != "" || r.dated {
 		httpapi.ForgetRequest(r.call.header)
 	}
-	r.key = idempotencyKey(source, ms, &r.call)
+	r.key = idempotencyKey(r.source, ms, &r.call)
 	for i := range ms {
 		if !slots[i].Remembered {
-			r.members = append(r.members, member{slot: &slots[i], key: r.key, actions: 1})
+			r.members = append(r.members, member{slot: &slots[i], key: r.key, actions: 1, logOffset: ms[i].PhysicalOffset})
+		}
+	}
+	if err := r.findWrites(ms); err != nil {
+		return nil, err
+	}
+	if overtaken := r.firstOvertaken(); overtaken != nil && len(r.members) > 1 { // its message goes alone
+		at := slices.IndexFunc(slots, func(s forward.Slot) bool { return s.Offset == overtaken.slot.Offset })
+		return p.newRequest(ms[:max(at, 1)], slots)
+	} else if overtaken != nil {
+		if err := r.leaveOutOvertaken(); err != nil {
+			return nil, err
 		}
 	}
 	if r.resume() {
-		r.key = idempotencyKey(source, ms, &r.call)
+		r.key = idempotencyKey(r.source, ms, &r.call)
 	}
 	if r.target != "" && p.joins() {
 		r.allowJoining(&ms[0])
@@ -167,6 +179,7 @@ func (p *publisher) export(stored *message.Message) (*message.Message, *url.URL,
 	}
 	if p.d.url.Input {
 		keepCompressed(m, stored)
+		p.keepAcceptedAt(m)
 	}
 	u, err := p.d.url.For(m)
 	if err != nil {
@@ -191,6 +204,10 @@ func (r *request) fillSingle(m *message.Message) (err error) {
 		return &forward.RejectedError{Reason: err.Error()}
 	}
 	r.target = relayTarget(m)
+	r.call.body, err = r.datePoints(m, r.call.url, r.call.header.Get("Content-Encoding"), r.call.body)
+	if err != nil {
+		return err
+	}
 	encoded := r.call.header["Content-Encoding"] != nil
 	if r.d.o.Raw && r.target == "" && !encoded && httpapi.BeginsWithAction(m.Body) {
 		r.call.body = appendRaw(nil, m.Body)
@@ -214,6 +231,9 @@ func (r *request) fillLines(ms []message.Message, slots []forward.Slot) (n int, 
 		contentType := typeLines
 		if err == nil && r.d.o.Raw {
 			contentType = rawType(m)
+		}
+		if err == nil && r.d.o.Raw && contentType != "" {
+			m.Body, err = r.datePoints(m, u, "", m.Body)
 		}
 		if err == nil && n > 0 {
 			contentType = r.d.client.sharedType(c, m.Body, contentType)

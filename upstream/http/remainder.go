@@ -25,6 +25,20 @@ type remainder struct {
 	conflict  bool // one of those has lost against another write
 }
 
+func (r *remainder) misses(record int) bool {
+	_, found := slices.BinarySearch(r.missing, record)
+	return found
+}
+
+// remainderOf returns what earlier attempts have left of a message, or nil.
+func (p *publisher) remainderOf(m *member) *remainder {
+	list := p.memory().remainders
+	if at := slices.IndexFunc(list, func(rest *remainder) bool { return rest.key == m.key }); at >= 0 {
+		return list[at]
+	}
+	return nil
+}
+
 // setRemainder replaces a message's remainder, or removes it if rest is nil. Beyond maxRemainders, it drops the one that is
 // needed last, and reports that its message will be repeated.
 func (p *publisher) setRemainder(of member, rest *remainder) {
@@ -43,18 +57,23 @@ func (p *publisher) setRemainder(of member, rest *remainder) {
 
 // resume leaves out the records that earlier attempts have settled, and reports whether there are any.
 func (r *request) resume() bool {
-	list, m := r.memory().remainders, &r.members[0]
-	at := slices.IndexFunc(list, func(rest *remainder) bool { return rest.key == m.key })
-	if at < 0 {
+	m := &r.members[0]
+	m.rest = r.remainderOf(m)
+	if m.rest == nil {
 		return false
 	}
 	records := r.call.api.Records(r.d.client.asReceived(r.call))
 	httpapi.ForgetRequest(r.call.header)
-	m.rest, m.slot.FirstCopy = list[at], list[at].certain
+	m.slot.FirstCopy = m.rest.certain
 	var body []byte
+	var writes []httpapi.Write
 	for _, i := range m.rest.missing {
 		body = append(body, records[i]...)
+		if i < len(m.writes) {
+			writes = append(writes, m.writes[i])
+		}
 	}
+	m.writes = writes
 	r.call.body = httpapi.Encode(strings.ToLower(r.call.header.Get("Content-Encoding")), body)
 	return true
 }

@@ -28,6 +28,8 @@ type request struct {
 	triedAt  time.Time       // when a trial has written it
 	target   string          // see relayTarget; empty unless it replays a request
 	key      string          // of idempotency
+	source   string          // its name
+	dated    bool            // points in it have been given a time
 
 	// The results of client.do.
 	resp *response
@@ -42,6 +44,9 @@ type member struct {
 	key         string     // of the request that it had before resume and join
 	rest        *remainder // that is sent in place of the whole message, or nil
 	actions     int        // of a bulk API, if the request has several members
+
+	logOffset int64
+	writes    []httpapi.Write // in the body, if any has an id
 }
 
 // mark gives the messages in the body one outcome.
@@ -52,6 +57,9 @@ func (r *request) mark(status forward.Status) {
 }
 
 func (r *request) markMember(m member, status forward.Status) {
+	if status == forward.Stored {
+		r.recordWrites(m, nil)
+	}
 	switch {
 	case m.rest == nil:
 	case status == forward.Stored:
@@ -135,7 +143,7 @@ func (r *request) judge(resp *response) error {
 	if r.joined() && r.t.KeepsContent {
 		defer r.mergeLeftovers()
 	}
-	if !resp.ok() {
+	if !resp.ok() && resp.Outcome != httpapi.Confirmed { // a failure may concern only something optional
 		return r.judgeFailure(resp)
 	}
 	r.d.size.grow()
@@ -163,7 +171,7 @@ func (r *request) judgeFailure(resp *response) error {
 	case resp.Outcome == httpapi.Itemized:
 		return r.judgeItems(resp)
 	case partly && r.takesWord(resp):
-		r.keepRequest(resp)
+		r.keepRequest(r.withDoubt(resp))
 		return nil
 	}
 	if r.storedNothing(resp) {
@@ -171,13 +179,18 @@ func (r *request) judgeFailure(resp *response) error {
 	} else {
 		r.mark(forward.Unknown)
 	}
-	if resp.Ordered && resp.Invalid && !r.members[0].slot.FirstCopy {
-		resp.text += "; an earlier attempt may have stored it"
-	}
 	if resp.tooLarge() || (r.mayExceedLimit(resp) && !partly) {
 		r.d.size.exceeded(len(r.members), r.size)
 	}
-	return r.refusal(resp)
+	return r.refusal(r.withDoubt(resp))
+}
+
+// withDoubt says in a response if a server with a time window may have refused a mere repeat.
+func (r *request) withDoubt(resp *response) *response {
+	if resp.Ordered && resp.Invalid && !r.members[0].slot.FirstCopy {
+		resp.text += "; an earlier attempt may have stored it"
+	}
+	return resp
 }
 
 // refusal returns the error for a response that concerns the whole request.
@@ -206,7 +219,7 @@ func (r *request) refusal(resp *response) error {
 // letter says how the request is to be kept if it has one message. transient means that its sender would repeat it.
 func (r *request) letter(transient bool) forward.Letter {
 	letter := forward.Letter{Retry: transient && r.target != ""}
-	if rest := r.members[0].rest; rest != nil && len(r.members) == 1 {
+	if rest := r.members[0].rest; (rest != nil || r.dated) && len(r.members) == 1 {
 		letter.Content, letter.Bad = r.content(), r.leftoverOf(rest)
 	}
 	return letter

@@ -16,7 +16,10 @@ import (
 // Resend is deadletters.Options.Send. The lane renames and transforms the letters, and they are scheduled as live
 // data, on a track of their own. It must not be called twice at once for one upstream and queue.
 func (s *Set) Resend(ctx context.Context, name string, letters []message.Message, kind deadletters.Attempt) (accepted int, err error) {
-	r := s.resend(ctx, name, letters, resendOptions{track: replayTrack, unrefused: kind == deadletters.FirstAttempt, once: kind == deadletters.TrialAttempt})
+	r := s.resend(ctx, name, letters, resendOptions{
+		track: replayTrack, unrefused: kind == deadletters.FirstAttempt, once: kind == deadletters.TrialAttempt,
+		automatic: kind == deadletters.TrialAttempt || kind == deadletters.RetryAttempt,
+	})
 	return r.Accepted, r.Err
 }
 
@@ -25,6 +28,7 @@ type resendOptions struct {
 	track     int
 	unrefused bool
 	once      bool
+	automatic bool
 	wanted    func() bool // may be nil; asked when a batch has its permit
 }
 
@@ -89,6 +93,7 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		batch := r.batch(t.owner.source(name, topic, letters[0].QueueID, o.track), policy, b.out)
 		batch.Unrefused, batch.Probe, batch.OwnSeries = o.unrefused, probe, t.entry.independent()
 		batch.Once, batch.KeepsContent = o.once, o.track == replayTrack
+		batch.Automatic = o.automatic
 		batch.KeepKeyOrder = batch.KeepKeyOrder || policy.Order == streams.LatestWins
 		result = t.start(batch).Wait()
 		t.complete(result)

@@ -360,7 +360,7 @@ func (r *route) batch(source forward.Source, p *streams.Policy, ms []message.Mes
 		Source: source, Topic: r.topic, Messages: ms, Transform: r.transformText(),
 		Compression: cmp.Or(forward.Compression(p.Compression), forward.Auto),
 		KeyProperty: p.OrderingKey, Unordered: p.Order == streams.OrderNone,
-		MayProbe: true, KeepKeyOrder: p.Poison == streams.BlockKey,
+		MayProbe: true, KeepKeyOrder: p.Poison == streams.BlockKey, Preferred: r.schedulers[0].deliveries,
 	}
 	if p.Order != streams.OrderQueue {
 		b.OrderingKey = p.OrderingKey

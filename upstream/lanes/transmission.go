@@ -234,6 +234,7 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 		t.extension = 30*stallAfter + time.Duration(s.window.Bytes()+t.bytes)*time.Millisecond
 	})
 	b.Sending = t.sending
+	b.Dates = &t.corrections
 	if t.owner != t.entry.scheduler {
 		b.Ledger = t.owner.deliveries
 	}

@@ -116,6 +116,15 @@ func (v *View) periodsOf(m *message.Message) (stored, born *period) {
 	return stored, nil
 }
 
+// BornAtUpstream implements forward.Dates. Correct goes by this host's clock if an upstream contradicts it, since either may
+// be wrong. A time that the upstream would otherwise give by itself goes by the upstream's.
+func (v *View) BornAtUpstream(m *message.Message) int64 {
+	if _, born := v.periodsOf(m); born != nil && born.Told != 0 {
+		return m.BornTimestamp + born.Told - born.stored().Zero
+	}
+	return m.CorrectedBornTime()
+}
+
 // Correct sets the shifts of a message that is about to be sent. A relayed message has been dated elsewhere, so a wrong
 // clock here is no reason to report it.
 func (v *View) Correct(m *message.Message, relayed bool) {

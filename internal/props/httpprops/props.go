@@ -26,6 +26,7 @@ const (
 	RelayRequest     = "HTTP_RELAY_REQUEST"     // such as "POST /write?db=plant"
 	RelayHeaders     = "HTTP_RELAY_HEADERS"     // as a URL query
 	RelayCompression = "HTTP_RELAY_COMPRESSION" // InZlib or InGzip, if the relay has compressed the body
+	RelayTime        = "HTTP_RELAY_TIME"        // at which an earlier sidecar accepted a write for InfluxDB, in Unix milliseconds
 )
 
 // A Request is what is replayed of a relayed request, besides its body.

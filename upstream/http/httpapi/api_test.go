@@ -133,7 +133,7 @@ func TestWhatAStatusAndHeadersConfirm(t *testing.T) {
 		{toWrite2, respond(204, ""), Unconfirmed},
 		{toWrite2, respond(204, "", samplesWritten, "0"), Unconfirmed},
 		{toWrite2, respond(204, "", samplesWritten, "all"), Unconfirmed},
-		{toWrite2, respond(204, "", samplesWritten, "2", exemplarsWritten, "1"), Unconfirmed},
+		{toWrite2, respond(204, "", samplesWritten, "2", exemplarsWritten, "1"), PartlyRejected},
 		{toWrite2, respond(204, "", samplesWritten, "2", histogramsWritten, "1"), Confirmed},
 		{postWrite2("\x2a\x02\x2a\x00"), respond(204, "", samplesWritten, "0"), Confirmed}, // only metadata
 		{postWrite2("\x2a\x09"), respond(204, "", samplesWritten, "0"), Unconfirmed},
@@ -144,7 +144,7 @@ func TestWhatAStatusAndHeadersConfirm(t *testing.T) {
 	}
 }
 
-func TestOnlyRemoteWriteAndLokiDefineInvalidData(t *testing.T) {
+func TestOnlyRemoteWriteLokiAndOTLPDefineInvalidData(t *testing.T) {
 	text := header("Content-Type", "text/plain; charset=utf-8")
 	for i, c := range []struct {
 		request *Request
@@ -155,6 +155,8 @@ func TestOnlyRemoteWriteAndLokiDefineInvalidData(t *testing.T) {
 		{toWrite1, 400, text, true}, {toWrite2, 400, header("Content-Type", "text/plain", samplesWritten, "0"), true},
 		{toWrite1, 500, text, false}, {toWrite1, 400, nil, false}, {toWrite1, 400, header("Content-Type", "text/html"), false},
 		{toWrite2, 400, text, false}, {toLoki, 400, text, true}, {toLoki, 400, nil, false}, {toInflux, 400, text, false},
+		{toOTLP, 400, text, true}, {toOTLP, 400, header("Content-Type", protobuf), true}, {toOTLPInJSON, 400, header("Content-Type", jsonType), true},
+		{toOTLP, 400, header("Content-Type", "text/html"), false}, {toOTLP, 500, text, false},
 	} {
 		if Of(c.request).Explain(c.request, &Failure{Status: c.status, Header: c.header}).Invalid != c.want {
 			t.Errorf("case %d: want %t", i, c.want)

@@ -101,6 +101,10 @@ func number(field protowire.Number, value int64) string {
 	return string(protowire.AppendVarint(protowire.AppendTag(nil, field, protowire.VarintType), uint64(value)))
 }
 
+func fixed(field protowire.Number, value int64) string {
+	return string(protowire.AppendFixed64(protowire.AppendTag(nil, field, protowire.Fixed64Type), uint64(value)))
+}
+
 // timedRequests make a request with an old record, and one at a time.
 var timedRequests = map[string]func(time.Time) *Request{
 	"remote write 1.0": func(at time.Time) *Request {
@@ -112,6 +116,16 @@ var timedRequests = map[string]func(time.Time) *Request{
 	"Loki in protobuf": func(at time.Time) *Request {
 		entries := nested(2, nested(1, number(1, 1)), nested(1, number(1, at.Unix())))
 		return post("/loki/api/v1/push", encodedAs("snappy", nested(1, entries)), "Content-Type", protobuf)
+	},
+	"OTLP's metrics in protobuf": func(at time.Time) *Request {
+		metrics := nested(2, nested(5, nested(1, fixed(3, 1)))) + nested(2, nested(9, nested(1, fixed(2, 1)+fixed(3, at.UnixNano()))))
+		return post("/v1/metrics", nested(1, nested(2, metrics)), "Content-Type", protobuf)
+	},
+	"OTLP's logs in protobuf": func(at time.Time) *Request {
+		return post("/v1/logs", nested(1, nested(2, nested(2, fixed(1, 1), fixed(1, at.UnixNano())))), "Content-Type", protobuf)
+	},
+	"OTLP in JSON": func(at time.Time) *Request {
+		return post("/v1/logs/", fmt.Sprintf(`{"resourceLogs":[{"timeUnixNano":1},{"timeUnixNano": "%d"}]}`, at.UnixNano()), "Content-Type", jsonType)
 	},
 	"Loki in JSON": func(at time.Time) *Request {
 		return post("/loki/api/v1/push", fmt.Sprintf(`{"streams":[{"values":[["1",""],["%d","",{}]]}]}`, at.UnixNano()), "Content-Type", jsonType)
@@ -138,7 +152,7 @@ func FuzzNewestRecord(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		line, _ := newestLine(body)
-		for _, s := range [...]Span{line, newestEntry(body), newestSample(body, series1Field, 4)} {
+		for _, s := range [...]Span{line, newestEntry(body), newestSample(body, series1Field, 4), newestExported(post("/v1/metrics", "", "Content-Type", protobuf), body)} {
 			if both, fits := s.With(s); both != s || !fits {
 				t.Errorf("%v does not fit itself", s)
 			}
@@ -151,6 +165,25 @@ func TestHeadersAreLeftOutOnlyByTheirExactName(t *testing.T) {
 		h := header(name, "1")
 		if ForgetRequest(h); (len(h) == 0) != left {
 			t.Errorf("%s is left out: %t", name, len(h) == 0)
+		}
+	}
+}
+
+func TestCountsOfRemoteWriteSayWhatAFailureHasStored(t *testing.T) {
+	onlyExemplar := postWrite2(nested(5, nested(4, "")))
+	for i, c := range []struct {
+		request *Request
+		status  int
+		written string
+		want    Outcome
+	}{
+		{toWrite2, 400, "3", Confirmed}, {toWrite2, 400, "2", PartlyRejected}, {toWrite2, 400, "0", Unconfirmed}, {toWrite2, 400, "", Unconfirmed},
+		{toWrite2, 500, "3", Unconfirmed}, {toWrite2, 429, "2", Unconfirmed},
+		{onlyExemplar, 400, "0", Confirmed}, {onlyExemplar, 400, "", Unconfirmed}, {toWrite1, 400, "3", Unconfirmed},
+	} {
+		got := Of(c.request).Explain(c.request, &Failure{Status: c.status, Header: header(samplesWritten, c.written)})
+		if got.Outcome != c.want {
+			t.Errorf("case %d: got %+v", i, got)
 		}
 	}
 }

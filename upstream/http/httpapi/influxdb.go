@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"net/http"
 	"regexp"
-	"strconv"
 	"strings"
 )
 
@@ -41,45 +40,20 @@ func probeInfluxDB(path string) (Acknowledgement, bool) {
 }
 
 // influxPart requires timestamps. InfluxDB gives one time to all points of a request that have none, and so keeps only one of each series.
+// It also refuses a comment with a quote or an escape, which servers may read in different ways.
 func influxPart(r *Request, body []byte, _ int) *Part {
 	query, p := r.URL.Query(), linesPart(r.URL.RequestURI(), body)
 	var last []byte
-	for rest := body; len(rest) > 0; {
-		n := timedPoint(rest)
-		if n == 0 {
+	for l := range lines(body) {
+		point := bytes.TrimSpace(l.text)
+		if l.open || l.sections > 0 && l.sections < 3 || l.sections == 0 && bytes.ContainsAny(point, `"\`) {
 			return nil
 		}
-		point := bytes.TrimSpace(rest[:n])
 		measurement := point[:max(bytes.IndexAny(point, ", "), 0)]
 		if len(measurement) > 0 && !bytes.Equal(measurement, last) {
 			p.Series = append(p.Series, query.Get("db")+query.Get("bucket")+" "+string(measurement))
 		}
-		rest, last = rest[n:], measurement
+		last = measurement
 	}
 	return p
-}
-
-// timedPoint returns the length of the first point, empty line or comment. It returns 0 if a point lacks its timestamp, or
-// if a quote or an escape would continue into the next request. A string field may contain line breaks.
-func timedPoint(text []byte) int {
-	n, spaces, quoted := len(text)-len(bytes.TrimLeft(text, " \t")), 0, false
-	for ; n < len(text) && (quoted || text[n] != '\n'); n++ {
-		switch c := text[n]; {
-		case c == '\\':
-			n++
-		case c == ' ':
-			spaces++
-		case c == '"' && spaces > 0: // it has no meaning in a tag
-			quoted = !quoted
-		}
-	}
-	if quoted || n > len(text) {
-		return 0
-	}
-	point := bytes.TrimSpace(text[:n])
-	_, err := strconv.ParseInt(string(point[bytes.LastIndexByte(point, ' ')+1:]), 10, 64)
-	if err != nil && len(point) > 0 && (point[0] != '#' || bytes.ContainsAny(point, `"\`)) {
-		return 0
-	}
-	return min(n+1, len(text))
 }

@@ -11,15 +11,21 @@ import (
 )
 
 // otlp is OpenTelemetry's protocol. A success has an export response in protobuf or JSON, which may be empty.
-// A partial success has stored all but the records that it counts, and forbids a retry.
-var otlp = &API{recognizes: isExport, acknowledge: acknowledgeOTLP, confirm: confirmExport, explain: explainExport, part: exportPart}
+// A partial success has stored all but the records that it counts, and forbids a retry. Prometheus, Mimir and Loki have a
+// time window, also behind a collector.
+var otlp = &API{
+	Ordered:     true,
+	recognizes:  isExport,
+	acknowledge: acknowledgeOTLP,
+	confirm:     confirmExport,
+	explain:     explainExport,
+	part:        exportPart,
+}
 
-// windowedPath matches the paths of OTLP at Loki, Prometheus and Mimir.
-var windowedPath = regexp.MustCompile(`/otlp/v1/(metrics|logs)/?$`)
-
-// explainExport leaves out 400, because a long run of old data would otherwise be tried at the pace of an outage.
-func explainExport(r *Request, f *Failure) Report {
-	return Report{Ordered: windowedPath.MatchString(r.URL.Path) && f.Status != http.StatusBadRequest}
+// explainExport recognizes a receiver's 400, which the protocol reserves for bad data. Another type comes from a proxy.
+func explainExport(_ *Request, f *Failure) Report {
+	fromReceiver := f.isPlainText() || isProtobuf(f.Header) || strings.Contains(contentType(f.Header), "json")
+	return Report{Invalid: f.Status == http.StatusBadRequest && fromReceiver}
 }
 
 var (
@@ -44,10 +50,16 @@ func acknowledgeOTLP(r *Request) Acknowledgement {
 func exportPart(r *Request, body []byte, _ int) *Part {
 	const resourcesField = 1
 	series := r.URL.Path + contentType(r.Header) // that differs only between exporters
+	var p *Part
 	if isProtobuf(r.Header) {
-		return protobufPart(series, body, resourcesField)
+		p = protobufPart(series, body, resourcesField)
+	} else {
+		p = jsonPart(series, body)
 	}
-	return jsonPart(series, body)
+	if p != nil {
+		p.Span = newestExported(r, body)
+	}
+	return p
 }
 
 func confirmExport(_ *Request, resp *Response) Report {

@@ -24,6 +24,8 @@ func eachField(data []byte, visit func(field)) bool {
 			f.bytes, _ = protowire.ConsumeBytes(data[tagSize:])
 		case protowire.VarintType:
 			f.integer, _ = protowire.ConsumeVarint(data[tagSize:])
+		case protowire.Fixed64Type:
+			f.integer, _ = protowire.ConsumeFixed64(data[tagSize:])
 		}
 		visit(f)
 		data = data[size:]

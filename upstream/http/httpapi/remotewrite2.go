@@ -20,9 +20,7 @@ var remoteWrite2 = &API{
 	acknowledge: acknowledgeWritten,
 	memory:      snappyMemory,
 	confirm:     confirmWritten,
-	explain: func(r *Request, f *Failure) Report {
-		return Report{Invalid: explainSamples(r, f).Invalid && hasCounts(f.Header)}
-	},
+	explain:     explainWritten,
 	seriesField: series2Field,
 	part: func(r *Request, body []byte, _ int) *Part {
 		if mergeSymbols([][]byte{body}) == nil {
@@ -48,16 +46,37 @@ func confirmWritten(r *Request, resp *Response) Report {
 	if !hasCounts(resp.Header) {
 		return unconfirmed("without " + samplesWritten + ", so it may not support remote write 2.0")
 	}
+	return compareCounts(r, resp.Header)
+}
+
+// explainWritten takes the counts of a 400 as those of a success. Prometheus stores what it can before it responds so.
+func explainWritten(r *Request, f *Failure) (report Report) {
+	if !hasCounts(f.Header) {
+		return report
+	}
+	if f.Status == http.StatusBadRequest {
+		report = compareCounts(r, f.Header)
+	}
+	report.Invalid = explainSamples(r, f).Invalid
+	return report
+}
+
+// compareCounts leaves a request of which nothing is written Unconfirmed, since the server may refuse all.
+func compareCounts(r *Request, h http.Header) Report {
 	var written uint64
 	for _, name := range [...]string{samplesWritten, histogramsWritten} {
-		count, _ := strconv.ParseUint(resp.Header.Get(name), 10, 32) // a missing header means 0
+		count, _ := strconv.ParseUint(h.Get(name), 10, 32) // a missing header means 0
 		written += count
 	}
 	sent := countSamples(r.PlainBody())
-	if written < sent {
-		return unconfirmed(fmt.Sprintf("has written only %d of %d samples", written, sent))
+	if written >= sent {
+		return Report{Outcome: Confirmed}
 	}
-	return Report{Outcome: Confirmed}
+	report := unconfirmed(fmt.Sprintf("has written only %d of %d samples", written, sent))
+	if written > 0 {
+		report.Outcome = PartlyRejected
+	}
+	return report
 }
 
 // countSamples counts the samples and histograms of a request. One that cannot be read is taken to have at least one.

@@ -2,6 +2,8 @@ package httpapi
 
 import (
 	"encoding/json"
+	"path"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -13,6 +15,9 @@ import (
 // MaxSpan bounds the time between the newest records of requests that are joined. A longer request could move the server's
 // window past its own beginning, and would then be refused if it had to be repeated.
 const MaxSpan = 10 * time.Minute
+
+// HasWindow reports whether the request's API is Ordered. It does not read the body.
+func (r *Request) HasWindow() bool { return Of(r).Ordered || otlpPath.MatchString(r.URL.Path) }
 
 // A Span is the range of the times of some requests, in Unix milliseconds. The zero value is empty.
 type Span struct{ from, to int64 }
@@ -94,4 +99,43 @@ func newestLine(body []byte) (newest Span, ok bool) {
 		}
 	}
 	return spanAt(nanos / int64(time.Millisecond)), true
+}
+
+var timeMember = regexp.MustCompile(`"time_?[uU]nix_?[nN]ano"\s*:\s*"?(\d+)`)
+
+// newestExported reads the metrics or logs of OTLP. The other signals meet no window.
+func newestExported(r *Request, body []byte) Span {
+	var nanos uint64
+	switch signal := path.Base(r.URL.Path); {
+	case signal != "metrics" && signal != "logs":
+	case isProtobuf(r.Header):
+		eachExportedTime(body, signal, func(at uint64) { nanos = max(nanos, at) })
+	default:
+		for _, match := range timeMember.FindAllSubmatch(body, -1) {
+			at, _ := strconv.ParseUint(string(match[1]), 10, 64) // the server judges it
+			nanos = max(nanos, at)
+		}
+	}
+	return spanAt(int64(nanos / uint64(time.Millisecond)))
+}
+
+// eachExportedTime visits the times of the log records or data points of an export in protobuf.
+func eachExportedTime(body []byte, signal string, visit func(nanos uint64)) {
+	const resourceField, scopeField, recordField, logTimeField = 1, 2, 2, 1
+	const gauge, sum, histogram, exponentialHistogram, summary, pointField, pointTimeField = 5, 7, 9, 10, 11, 1, 3
+	eachRecord := func(record []byte) {
+		if signal == "logs" {
+			visit(findField(record, logTimeField).integer)
+			return
+		}
+		eachField(record, func(f field) {
+			switch f.number {
+			case gauge, sum, histogram, exponentialHistogram, summary:
+				eachNested(f.bytes, pointField, func(point []byte) { visit(findField(point, pointTimeField).integer) })
+			}
+		})
+	}
+	eachNested(body, resourceField, func(resource []byte) {
+		eachNested(resource, scopeField, func(scope []byte) { eachNested(scope, recordField, eachRecord) })
+	})
 }
