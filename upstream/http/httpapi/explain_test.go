@@ -152,7 +152,10 @@ func FuzzNewestRecord(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		line, _ := newestLine(body)
-		for _, s := range [...]Span{line, newestEntry(body), newestSample(body, series1Field, 4), newestExported(post("/v1/metrics", "", "Content-Type", protobuf), body)} {
+		for _, s := range [...]Span{
+			line, newestEntry(body), newestSample(body, series1Field, 4),
+			newestExported(post("/v1/metrics", "", "Content-Type", protobuf), body), newestExported(toOTLPInJSON, body),
+		} {
 			if both, fits := s.With(s); both != s || !fits {
 				t.Errorf("%v does not fit itself", s)
 			}

@@ -1,9 +1,9 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"path"
-	"regexp"
 	"strconv"
 	"time"
 
@@ -101,8 +101,6 @@ func newestLine(body []byte) (newest Span, ok bool) {
 	return spanAt(nanos / int64(time.Millisecond)), true
 }
 
-var timeMember = regexp.MustCompile(`"time_?[uU]nix_?[nN]ano"\s*:\s*"?(\d+)`)
-
 // newestExported reads the metrics or logs of OTLP. The other signals meet no window.
 func newestExported(r *Request, body []byte) Span {
 	var nanos uint64
@@ -111,8 +109,11 @@ func newestExported(r *Request, body []byte) Span {
 	case isProtobuf(r.Header):
 		eachExportedTime(body, signal, func(at uint64) { nanos = max(nanos, at) })
 	default:
-		for _, match := range timeMember.FindAllSubmatch(body, -1) {
-			at, _ := strconv.ParseUint(string(match[1]), 10, 64) // the server judges it
+		for rest, found := body, true; found; {
+			_, rest, found = bytes.Cut(rest, []byte(`"timeUnixNano"`))
+			value := bytes.TrimLeft(rest, ": \t\r\n\"")
+			digits := value[:len(value)-len(bytes.TrimLeft(value, "0123456789"))]
+			at, _ := strconv.ParseUint(string(digits), 10, 64) // the server judges it
 			nanos = max(nanos, at)
 		}
 	}
