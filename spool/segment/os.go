@@ -120,7 +120,8 @@ func (osFS) Space(dir string) (free, total int64, err error) {
 // spaceOf leaves out the blocks that are reserved for root, as df does for its percentage.
 func spaceOf(st *unix.Statfs_t) (free, total int64) {
 	// Field types differ between architectures.
-	block, used := int64(st.Bsize), int64(st.Blocks)-int64(st.Bfree)
+	block := blockSize(st)
+	used := int64(st.Blocks) - int64(st.Bfree)
 	return int64(st.Bavail) * block, (used + int64(st.Bavail)) * block
 }
 

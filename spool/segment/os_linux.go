@@ -19,6 +19,10 @@ func syncData(f *os.File) error {
 	}
 }
 
+// blockSize returns the unit of the block counts in st. Bsize is the best size of a transfer, which is 256 times as
+// much on virtiofs. The kernel fills in Frsize for a file system that does not.
+func blockSize(st *unix.Statfs_t) int64 { return int64(st.Frsize) } //nolint:unconvert // 32 bits on some architectures
+
 // FillZeros writes zeros past the page cache (O_DIRECT). offset and size must be multiples of the page size.
 func (f osFile) FillZeros(offset, size int64) error {
 	direct, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), unix.O_WRONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
