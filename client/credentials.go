@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/sluicemq/sluice/internal/text/pemfile"
 )
 
 // ErrNoCredentials is the error of LoadCredentials for another kind of file.
@@ -42,8 +44,8 @@ func parseCredentials(text string) (Options, error) {
 	case o.NameServers == nil || o.AccessKey == "" || o.SecretKey == "":
 		return o, errors.New("the file needs name_servers, access_key and secret_key; copy it again")
 	case strings.Contains(text, "-----BEGIN"):
-		o.TLS.RootCAs = x509.NewCertPool()
-		if !o.TLS.RootCAs.AppendCertsFromPEM([]byte(text)) {
+		o.TLS.RootCAs = pemfile.Pool(pemfile.Parse([]byte(text)), pemfile.Servers)
+		if o.TLS.RootCAs.Equal(x509.NewCertPool()) {
 			return o, errors.New("the file's certificate is damaged; copy it again")
 		}
 	}

@@ -188,7 +188,7 @@ func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
 		return nil, err
 	}
 	if network == nil && contact.ClientTLS != nil {
-		network = tlsNetwork{sockets.OrSystem(nil), contact.ClientTLS}
+		network = tlsNetwork{Network: sockets.OrSystem(nil), config: contact.ClientTLS}
 	} else if network == nil {
 		network = contact.TLS.Network(nil)
 	}

@@ -7,13 +7,14 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/cmd/internal/certs"
+	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/net/otherhosts"
-	"github.com/sluicemq/sluice/internal/text/textfile"
 	"github.com/sluicemq/sluice/sockets"
 )
 
@@ -41,67 +42,28 @@ func (t *tlsFlags) network() (sockets.Network, error) {
 	if !t.used() {
 		return nil, nil
 	}
-	config, err := t.config()
+	files := certs.NewCache(slog.New(slog.DiscardHandler), func() {})
+	config, err := t.config(files)
 	if err != nil {
 		return nil, usageError{err}
 	}
-	return tlsNetwork{sockets.OrSystem(nil), config}, nil
+	return tlsNetwork{sockets.OrSystem(nil), config, files.LeftOut()}, nil
 }
 
-func (t *tlsFlags) config() (*tls.Config, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.serverName, InsecureSkipVerify: t.insecure}
-	if t.ca != "" {
-		if t.insecure {
-			return nil, errors.New("--tls-insecure would ignore --tls-ca; use only one of them")
-		}
-		text, err := readPEM("--tls-ca", t.ca)
-		if err != nil {
-			return nil, err
-		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("--tls-ca: %s contains no certificate in PEM format", t.ca)
-		}
+func (t *tlsFlags) config(files *certs.Cache) (*tls.Config, error) {
+	if t.ca != "" && t.insecure {
+		return nil, errors.New("--tls-insecure would ignore --tls-ca; use only one of them")
 	}
-	if t.cert == "" && t.key == "" {
-		return config, nil
+	if t.cert == "" && t.key != "" {
+		return nil, errors.New("--tls-key needs --tls-cert")
 	}
-	pair, err := t.keyPair()
-	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
-	return config, err
-}
-
-func (t *tlsFlags) keyPair() (pair tls.Certificate, err error) {
-	if t.cert == "" {
-		return pair, errors.New("--tls-key needs --tls-cert")
-	}
-	cert, err := readPEM("--tls-cert", t.cert)
+	config, err := files.ClientConfig(configs.ClientTLS{Enabled: true, CA: t.ca, Cert: t.cert, Key: cmp.Or(t.key, t.cert)})
 	if err != nil {
-		return pair, err
+		return nil, err
 	}
-	keyFile := cmp.Or(t.key, t.cert)
-	key, err := readPEM("--tls-key", keyFile)
-	if err != nil {
-		return pair, err
-	}
-	if strings.Contains(string(key), "ENCRYPTED") {
-		return pair, fmt.Errorf("--tls-key: %s is encrypted; decrypt it with 'openssl pkey'", keyFile)
-	}
-	if pair, err = tls.X509KeyPair(cert, key); err != nil {
-		return pair, fmt.Errorf("cannot load the certificate %s with the key %s: %w", t.cert, keyFile, err)
-	}
-	return pair, nil
-}
-
-// readPEM reads a PEM file in any common text encoding, without the indentation that pasting from YAML leaves.
-func readPEM(flag, path string) (pem []byte, err error) {
-	text, err := textfile.Read(path)
-	if err != nil {
-		return nil, fmt.Errorf("%s: cannot read a PEM file: %w", flag, err)
-	}
-	for line := range strings.Lines(string(text)) {
-		pem = append(pem, strings.TrimSpace(line)+"\n"...)
-	}
-	return pem, nil
+	config.ServerName = t.serverName
+	config.InsecureSkipVerify = t.insecure
+	return config, nil
 }
 
 // explainClosed adds the likely cause to the error of a connection that the server closed without a response.
@@ -115,7 +77,8 @@ func (t *tlsFlags) explainClosed(err error) error {
 // A tlsNetwork secures the TCP connections that it dials. Unix sockets stay plain.
 type tlsNetwork struct {
 	sockets.Network
-	config *tls.Config
+	config  *tls.Config
+	leftOut string // the blocks of its files that cannot be used, which may explain a failed handshake
 }
 
 func (n tlsNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -129,6 +92,9 @@ func (n tlsNetwork) Dial(ctx context.Context, address string) (net.Conn, error) 
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
+		if n.leftOut != "" {
+			err = fmt.Errorf("%w; %s", err, n.leftOut)
+		}
 		return nil, handshakeError{err}
 	}
 	return conn, nil

@@ -66,6 +66,13 @@ func TestTLSFlags(t *testing.T) {
 		fixture.WriteFile(t, file, saved)
 		s.line("topic list --tls-ca "+file).want(t, exitOK, "t")
 	}
+	other, _ := fixture.Certificate(t)
+	otherText, err := os.ReadFile(other)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fixture.WriteFile(t, file, string(text[:100])+"\n"+string(otherText))
+	s.line("topic list --tls-ca "+file).want(t, exitFailure, "line 1 of "+file)
 }
 
 func TestAUnixSocketNeedsNoTLS(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -15,20 +16,28 @@ import (
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/gateway"
 	"github.com/sluicemq/sluice/internal/observe/health"
-	"github.com/sluicemq/sluice/internal/text/textfile"
 )
 
 // LoadAuthority reads the file of gateway.authority.
 func LoadAuthority(file string) (*enroll.Authority, error) {
-	text, err := textfile.Read(file)
+	authority, _, err := readAuthority(file)
+	return authority, err
+}
+
+// readAuthority is LoadAuthority, and also names the blocks that it cannot read.
+func readAuthority(path string) (authority *enroll.Authority, leftOut string, err error) {
+	file, err := readFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("cannot load the authority: %w", err)
+		return nil, "", fmt.Errorf("cannot load the authority: %w", err)
 	}
-	authority, err := enroll.ParseAuthority(text)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the authority %s: %w", file, err)
+	var text []byte
+	for _, b := range file.blocks {
+		text = append(text, pem.EncodeToMemory(&b.Block)...)
 	}
-	return authority, nil
+	if authority, err = enroll.ParseAuthority(text); err != nil {
+		return nil, "", fmt.Errorf("cannot load the authority %s: %w", path, err)
+	}
+	return authority, file.list(file.unreadable), nil
 }
 
 // An AuthorityFile tracks the file of gateway.authority. When the file changes, it updates the gateway's authority and
@@ -40,7 +49,8 @@ type AuthorityFile struct {
 	roots       atomic.Pointer[x509.CertPool] // of the certificates of the core's hosts
 	server      *gateway.Server               // nil if the node has no gateway
 	log         *slog.Logger
-	loadError   atomic.Pointer[error] // of the last reload; it points to nil after a success
+	loadError   atomic.Pointer[error]  // of the last reload; it points to nil after a success
+	leftOut     atomic.Pointer[string] // names the blocks of the file that cannot be read
 }
 
 // OpenAuthorityFile loads an authority, and issues a certificate for hosts.
@@ -84,9 +94,13 @@ func (f *AuthorityFile) Run(ctx context.Context) error {
 
 // load reads the file, and replaces the certificate.
 func (f *AuthorityFile) load() (*enroll.Authority, error) {
-	authority, err := LoadAuthority(f.path)
+	authority, leftOut, err := readAuthority(f.path)
 	if err != nil {
 		return nil, err
+	}
+	f.leftOut.Store(&leftOut)
+	if leftOut != "" && f.certificate.Load() != nil { // only a start uses an incomplete file
+		return nil, errors.New(leftOut)
 	}
 	certificate, errCertificate := authority.ListenerCertificate(f.hosts)
 	roots, errRoots := authority.ListenerRoots()
@@ -111,8 +125,11 @@ func (f *AuthorityFile) Reload() {
 	}
 }
 
-// Problems returns a problem if the last reload has failed.
+// Problems returns a problem if the file is incomplete, or the last reload has failed.
 func (f *AuthorityFile) Problems() []health.Problem {
+	if leftOut := *f.leftOut.Load(); leftOut != "" {
+		return health.List{certificateIncomplete.Problemf(f.path, "%s", leftOut)}
+	}
 	if err := f.loadError.Load(); err != nil && *err != nil {
 		return health.List{health.ConfigNotInForce.Problemf(f.path, "the gateway keeps its authority until it restarts: %v", *err)}
 	}

@@ -5,6 +5,7 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -86,7 +87,7 @@ func (cache *Cache) SetUpstreams(c *configs.Config) {
 	var files []pemFiles
 	for _, u := range c.Forwarding().Upstreams {
 		if u.TLS.Enabled {
-			files = append(files, pemFiles{certFile: u.TLS.CA}, pemFiles{u.TLS.Cert, u.TLS.Key})
+			files = append(files, pemFiles{certFile: u.TLS.CA}, pemFiles{certFile: u.TLS.Cert, keyFile: u.TLS.Key})
 		}
 	}
 	cache.upstreams.Store(&files)
@@ -152,7 +153,7 @@ func (cache *Cache) reloadOne(c *certificate) (adopted bool, err error) {
 	c.loadError.Store(nil)
 	s := c.state()
 	if changed && s.pending != nil {
-		cache.log.Error(kept, "file", c.certFile, "reason", "the new one has expired or is not yet valid")
+		cache.log.Error(kept, "file", c.certFile, "reason", cmp.Or(s.pending.leftOut, "the new one has expired or is not yet valid"))
 	} else if changed {
 		cache.log.Info("certificate reloaded", "file", c.certFile, "valid_until", s.current.certs[0].NotAfter)
 	}

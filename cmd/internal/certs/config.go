@@ -1,12 +1,14 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"slices"
 
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/internal/text/pemfile"
 )
 
 // listenerFiles are the loaded files of a listener's TLS section.
@@ -16,9 +18,9 @@ type listenerFiles struct {
 }
 
 func (cache *Cache) loadListenerFiles(o configs.TLS) (l listenerFiles, err error) {
-	l.own, err = cache.getForListener(pemFiles{o.Cert, o.Key})
+	l.own, err = cache.getForListener(pemFiles{certFile: o.Cert, keyFile: o.Key})
 	if err == nil && o.ClientCA != "" {
-		l.clientCA, err = cache.getForListener(pemFiles{certFile: o.ClientCA})
+		l.clientCA, err = cache.getForListener(pemFiles{certFile: o.ClientCA, forClients: true})
 	}
 	return l, err
 }
@@ -45,7 +47,7 @@ func (cache *Cache) ServerConfig(o configs.TLS) (*tls.Config, error) {
 
 // Certifies reports whether the certificate of a listener is loaded and names host.
 func (cache *Cache) Certifies(o configs.TLS, host string) bool {
-	c := cache.lookup(pemFiles{o.Cert, o.Key})
+	c := cache.lookup(pemFiles{certFile: o.Cert, keyFile: o.Key})
 	return c != nil && c.current().certs[0].VerifyHostname(host) == nil
 }
 
@@ -55,7 +57,8 @@ func (l listenerFiles) verifyClient(state tls.ConnectionState) error {
 	if len(chain) == 0 || l.isOwn(chain[0]) {
 		return nil
 	}
-	if err := l.clientCA.current().verify(chain, x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
+	cas := l.clientCA.current()
+	if err := cas.verify(chain, x509.VerifyOptions{Roots: cas.clientRoots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}); err != nil {
 		return fmt.Errorf("the client's certificate %q is rejected: %w", chain[0].Subject, err)
 	}
 	return nil
@@ -68,9 +71,10 @@ func (l listenerFiles) isOwn(peer *x509.Certificate) bool {
 	return peer.Equal(s.current.certs[0]) || s.pending != nil && peer.Equal(s.pending.certs[0])
 }
 
-// verify checks that a peer's chain leads to one of the bundle's CAs.
+// verify checks that a peer's chain leads to one of the bundle's CAs: those in o, or else those for servers.
 func (b *bundle) verify(chain []*x509.Certificate, o x509.VerifyOptions) error {
-	o.Roots, o.Intermediates = b.pool, poolOf(chain[1:])
+	o.Roots = cmp.Or(o.Roots, b.serverRoots)
+	o.Intermediates = poolOf(chain[1:])
 	verified, err := chain[0].Verify(o)
 	b.markUsed(verified)
 	return err
@@ -94,7 +98,7 @@ func (cache *Cache) ClientConfig(o configs.ClientTLS) (*tls.Config, error) {
 		}
 	}
 	if o.Cert != "" {
-		c, err := cache.get(pemFiles{o.Cert, o.Key})
+		c, err := cache.get(pemFiles{certFile: o.Cert, keyFile: o.Key})
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +110,7 @@ func (cache *Cache) ClientConfig(o configs.ClientTLS) (*tls.Config, error) {
 // roots returns the current and the pending CAs, so that the pool needs no change when the pending ones become valid.
 func (s *versions) roots() *x509.CertPool {
 	if s.pending == nil {
-		return s.current.pool
+		return s.current.serverRoots
 	}
-	return poolOf(slices.Concat(s.current.certs, s.pending.certs))
+	return pemfile.Pool(slices.Concat(s.current.blocks, s.pending.blocks), pemfile.Servers)
 }

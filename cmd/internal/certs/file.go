@@ -1,70 +1,33 @@
 package certs
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/text/textfile"
+	"github.com/sluicemq/sluice/internal/text/pemfile"
 )
 
 // pemFiles name a certificate chain and its key or, without a key, a file of CAs.
-type pemFiles struct{ certFile, keyFile string }
+type pemFiles struct {
+	certFile, keyFile string
+	forClients        bool // the CAs are those of a listener's clients, and not of servers
+}
 
 // A bundle is the content of pemFiles at one time.
 type bundle struct {
-	certs []*x509.Certificate // never empty; a chain has its leaf first
-	pair  *tls.Certificate    // nil for a CA file
-	pool  *x509.CertPool      // the CAs, or the issuers in a chain
-	used  sync.Map            // the CAs in certs that have verified a peer
-}
+	certs   []*x509.Certificate // never empty; a chain has its leaf first
+	pair    *tls.Certificate    // nil for a CA file
+	leftOut string              // names the blocks of certFile that cannot be used
+	digest  [sha256.Size]byte   // of certFile
 
-func (f pemFiles) read() (*bundle, error) {
-	if f.keyFile == "" {
-		return readCAs(f.certFile)
-	}
-	certPEM, err := textfile.Read(f.certFile)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the certificate: %w", err)
-	}
-	keyPEM, err := textfile.Read(f.keyFile)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the certificate's key: %w", err)
-	}
-	pair, err := tls.X509KeyPair(certPEM, keyPEM)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the certificate %s with the key %s: %w", f.certFile, f.keyFile, err)
-	}
-	certs := parseCertificates(certPEM) // X509KeyPair has parsed the first
-	return &bundle{certs: certs, pair: &pair, pool: poolOf(certs[1:])}, nil
-}
-
-func readCAs(file string) (*bundle, error) {
-	text, err := textfile.Read(file)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load the CA: %w", err)
-	}
-	certs := parseCertificates(text)
-	if len(certs) == 0 {
-		return nil, fmt.Errorf("cannot load the CA: %s holds no certificate in PEM format", file)
-	}
-	return &bundle{certs: certs, pool: poolOf(certs)}, nil
-}
-
-// parseCertificates returns the certificates in PEM text. It skips blocks that Go cannot parse, because other
-// programs that use the file may understand them.
-func parseCertificates(text []byte) (certs []*x509.Certificate) {
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
-			certs = append(certs, cert)
-		}
-	}
-	return certs
+	blocks                   []pemfile.Block // the CAs, or the issuers in a chain
+	serverRoots, clientRoots *x509.CertPool  // of blocks; a chain has none for clients
+	used                     sync.Map        // the CAs in certs that have verified a peer
 }
 
 func poolOf(certs []*x509.Certificate) *x509.CertPool {
@@ -99,8 +62,18 @@ func isValid(c *x509.Certificate, now time.Time) bool {
 	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
-func (b *bundle) equal(other *bundle) bool {
-	return slices.EqualFunc(b.certs, other.certs, (*x509.Certificate).Equal)
+func (b *bundle) equal(other *bundle) bool { return b.digest == other.digest }
+
+// isIncomplete reports whether b is a chain with a block that cannot be read.
+func (b *bundle) isIncomplete() bool { return b.pair != nil && b.leftOut != "" }
+
+// mayReplace reports whether b is to be used in place of current. An incomplete chain may still suit some peers, so
+// it replaces only a certificate that suits none.
+func (b *bundle) mayReplace(current *bundle, now time.Time) bool {
+	if b.isIncomplete() {
+		return current.validity(now) == invalid
+	}
+	return b.validity(now) >= current.validity(now)
 }
 
 // markUsed records the CAs at the ends of verified chains.
@@ -112,8 +85,8 @@ func (b *bundle) markUsed(chains [][]*x509.Certificate) {
 	}
 }
 
-// A certificate is a cache entry, which tracks the content of pemFiles. The first content is used whatever its dates,
-// because the clock may be wrong. New content stays pending while the current content has a higher validity.
+// A certificate is a cache entry, which tracks the content of pemFiles. The first content is used even if it is incomplete,
+// and whatever its dates, because the clock may be wrong. New content stays pending until it may replace the current one.
 type certificate struct {
 	pemFiles
 	usedByListener atomic.Bool
@@ -131,7 +104,7 @@ type versions struct {
 func (c *certificate) state() *versions {
 	for {
 		s, now := c.content.Load(), time.Now()
-		if s.pending == nil || s.pending.validity(now) < s.current.validity(now) {
+		if s.pending == nil || !s.pending.mayReplace(s.current, now) {
 			return s
 		}
 		c.content.CompareAndSwap(s, &versions{current: s.pending})

@@ -3,6 +3,7 @@ package certs
 import (
 	"crypto/x509"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
@@ -28,6 +29,12 @@ var (
 	// certificateUnreadable is reported when a certificate's new files cannot be loaded, so that the previous one stays in use.
 	certificateUnreadable = health.Kind{Code: "certificate-unreadable", Severity: health.Degraded,
 		Fix: "Put a matching certificate and key into the files, or the next start fails."}
+	// certificateIncomplete is reported when a block in the file of a certificate chain or of gateway.authority cannot be read.
+	certificateIncomplete = health.Kind{Code: "certificate-incomplete", Severity: health.Degraded,
+		Fix: "Put the whole chain into the file, or remove a block that does not belong to it. A restart would use the chain as it is."}
+	// caLeftOut is reported when a block of a CA file cannot be read or is not trusted. The file's other CAs are used.
+	caLeftOut = health.Kind{Code: "ca-left-out", Severity: health.Notice,
+		Fix: "Replace the block if a peer needs it, or else remove it. No restart is needed."}
 )
 
 // Problems returns the problems of all certificates and CAs in use.
@@ -44,6 +51,19 @@ func (cache *Cache) Problems() []health.Problem {
 	return found
 }
 
+// LeftOut names the blocks that cannot be used in all files that were loaded. It is for commands, which have no status.
+func (cache *Cache) LeftOut() string {
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	var all []string
+	for _, c := range cache.entries {
+		if leftOut := c.current().leftOut; leftOut != "" {
+			all = append(all, leftOut)
+		}
+	}
+	return strings.Join(all, "; ")
+}
+
 func (c *certificate) problems(now time.Time) (found health.List) {
 	s := c.state()
 	for _, cert := range s.current.needed(now) {
@@ -52,6 +72,13 @@ func (c *certificate) problems(now time.Time) (found health.List) {
 		} else if expiresSoon(cert, now) {
 			found.Addf(certificateExpiring, c.certFile, "the certificate %q in %s expires at %s", cert.Subject, c.certFile, timestamp(cert.NotAfter))
 		}
+	}
+	if s.pending != nil && s.pending.isIncomplete() {
+		found.Addf(certificateIncomplete, c.certFile, "%s; the previous certificate stays in use while it is valid", s.pending.leftOut)
+	} else if s.current.isIncomplete() {
+		found.Addf(certificateIncomplete, c.certFile, "%s; peers that need it cannot connect", s.current.leftOut)
+	} else if s.current.leftOut != "" {
+		found.Addf(caLeftOut, c.certFile, "%s", s.current.leftOut)
 	}
 	if s.pending != nil {
 		for _, cert := range s.pending.needed(now) {

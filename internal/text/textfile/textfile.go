@@ -19,6 +19,18 @@ const maxSize = 16 << 20
 // Read returns the content of a file of at most 16 MiB, converted by Decode.
 // Every error is a *fs.PathError.
 func Read(path string) ([]byte, error) {
+	data, err := ReadBytes(path)
+	if err != nil {
+		return nil, err
+	}
+	if data, err = Decode(data); err != nil {
+		return nil, &fs.PathError{Op: "read", Path: path, Err: err}
+	}
+	return data, nil
+}
+
+// ReadBytes is Read without the conversion.
+func ReadBytes(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -30,9 +42,6 @@ func Read(path string) ([]byte, error) {
 	}
 	if len(data) > maxSize {
 		return nil, &fs.PathError{Op: "read", Path: path, Err: fmt.Errorf("the file is larger than %d MiB", maxSize>>20)}
-	}
-	if data, err = Decode(data); err != nil {
-		return nil, &fs.PathError{Op: "read", Path: path, Err: err}
 	}
 	return data, nil
 }
