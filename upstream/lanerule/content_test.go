@@ -14,11 +14,11 @@ func TestBodyTemplateEndsTheProducersTypeAndTakesNoEncodedBody(t *testing.T) {
 	}
 	m := message.Message{Body: []byte("1")}
 	m.SetProperty(httpprops.ContentType, "text/plain")
-	if _, err := c.Transform.Apply(nil, &m); err != nil || len(m.Properties) > 0 {
+	if _, err := c.Transform.Apply(nil, &m, nil); err != nil || len(m.Properties) > 0 {
 		t.Errorf("got %q and %v", m.Properties, err)
 	}
 	m.SetProperty(httpprops.ContentEncoding, "snappy")
-	if _, err := c.Transform.Apply(nil, &m); err == nil {
+	if _, err := c.Transform.Apply(nil, &m, nil); err == nil {
 		t.Errorf("an encoded body becomes %q", m.Body)
 	}
 }

@@ -7,12 +7,16 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/template"
 )
 
 // mostUnpacked bounds a compressed body that a template needs unpacked, in bytes.
 const mostUnpacked = 4 << 20
+
+// maxSharedBody is the largest body that shares memory with other parts, and so is copied whenever that grows.
+const maxSharedBody = 256 << 10
 
 // A Transform changes properties and body of the messages that a rule forwards.
 type Transform struct {
@@ -92,31 +96,61 @@ func (t *Transform) SetEdge(edge string) {
 // Changes reports whether a property is removed or replaced. t may be nil.
 func (t *Transform) Changes(property string) bool { return t != nil && t.without[property] }
 
-// Apply changes m, whose new parts are appended to room. An error is the message's for good.
-func (t *Transform) Apply(room []byte, m *message.Message) (_ []byte, err error) {
+// ErrNoMemory is the error of Apply if its caller has no memory for the body at present.
+var ErrNoMemory = errors.New("no memory for the output of the route's template")
+
+// Apply changes m, whose new parts are appended to room unless they are large. Before it makes a body, it asks reserve for
+// that many bytes, unless reserve is nil. Each error but ErrNoMemory is permanent for the message.
+func (t *Transform) Apply(room []byte, m *message.Message, reserve func(bytes int) bool) (_ []byte, err error) {
 	if _, ready := message.Property(m.Properties, httpprops.Leftover); t.body != nil && !ready {
-		if encoding, ok := message.Property(m.Properties, httpprops.ContentEncoding); ok {
-			return room, fmt.Errorf("the route's body template cannot take a body with Content-Encoding %.32q", encoding)
+		if room, err = t.applyBody(room, m, reserve); err != nil {
+			return room, err
 		}
-		if m.Body, err = message.Decompress(m.SysFlag, m.Body, mostUnpacked); err != nil {
-			return room, fmt.Errorf("unpack the body for the route's template: %w", err)
-		}
-		at := len(room)
-		room = t.body.AppendTo(room, m)
-		m.Body, m.SysFlag = slices.Clip(room[at:]), m.SysFlag&^(message.Compressed|message.CompressionMask)
 	}
 	// On its own, so that what is before it in room is not taken for an unfinished pair.
 	room = slices.Grow(room, len(m.Properties)+1)
 	at := len(room)
 	room = append(room, message.AppendPropertiesIf(room[at:], m.Properties, func(name []byte) bool { return !t.without[string(name)] })...)
 	for _, pair := range t.set {
-		if longer := pair.AppendTo(room, m); len(longer) > len(room)+pair.emptyLen { // else it has no value
-			room = longer
+		size := pair.Size(m, message.MaxPropertiesLen)
+		if size == pair.emptyLen { // it has no value
+			continue
 		}
+		if len(room)-at+size > message.MaxPropertiesLen {
+			return room[:at], errLongProperties
+		}
+		room = pair.AppendTo(room, m)
 	}
 	m.Properties = slices.Clip(room[at:])
 	if len(m.Properties) > message.MaxPropertiesLen {
-		return room, fmt.Errorf("the route's templates make %d bytes of properties, more than %d", len(m.Properties), message.MaxPropertiesLen)
+		return room[:at], errLongProperties
+	}
+	return room, nil
+}
+
+var errLongProperties = fmt.Errorf("the route's templates make more than %d bytes of properties", message.MaxPropertiesLen)
+
+func (t *Transform) applyBody(room []byte, m *message.Message, reserve func(bytes int) bool) (_ []byte, err error) {
+	if encoding, ok := message.Property(m.Properties, httpprops.ContentEncoding); ok {
+		return room, fmt.Errorf("the route's body template cannot take a body with Content-Encoding %.32q", encoding)
+	}
+	if m.Body, err = message.Decompress(m.SysFlag, m.Body, mostUnpacked); err != nil {
+		return room, fmt.Errorf("unpack the body for the route's template: %w", err)
+	}
+	m.SysFlag &^= message.Compressed | message.CompressionMask
+	switch size := t.body.Size(m, template.MaxBody); {
+	case size > template.MaxBody:
+		return room, fmt.Errorf("the route's body template makes more than %d MiB of this body of %d bytes", template.MaxBody>>20, len(m.Body))
+	case reserve != nil && !reserve(size):
+		return room, ErrNoMemory
+	case size > maxSharedBody:
+		var body []byte
+		membudget.Allocate(size, func() { body = make([]byte, 0, size) })
+		m.Body = t.body.AppendTo(body, m)
+	default:
+		at := len(room)
+		room = t.body.AppendTo(room, m)
+		m.Body = slices.Clip(room[at:])
 	}
 	return room, nil
 }

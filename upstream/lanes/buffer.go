@@ -62,7 +62,8 @@ func takeBuffer(s span) *buffer {
 }
 
 func (b *buffer) free() {
-	if cap(b.copied) <= maxPooledBytes {
+	if max(cap(b.copied), cap(b.room)) <= maxPooledBytes {
+		clear(b.out) // a large body has its own memory
 		b.pool.Put(b)
 	}
 }
@@ -130,14 +131,14 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 	return fmt.Errorf("read queue %s/%d at %d: %w", q.Topic(), q.ID(), at, cmp.Or(err, errors.New(result.Status.String())))
 }
 
-// add takes a message into what is sent. An error is the message's for good.
-func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *timestamps.View, s *Set) (err error) {
+// add takes a message into what is sent. reserve and the error are those of lanerule.Transform.Apply.
+func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *timestamps.View, s *Set, reserve func(bytes int) bool) (err error) {
 	b.out = append(b.out, *m)
 	m = &b.out[len(b.out)-1]
 	corrections.Correct(m, s.o.Broker != nil && len(origin.Of(m.Properties)) > 0)
 	if t != nil {
-		if b.room, err = t.Apply(b.room, m); err != nil {
-			b.out = b.out[:len(b.out)-1]
+		if b.room, err = t.Apply(b.room, m, reserve); err != nil {
+			b.out = slices.Delete(b.out, len(b.out)-1, len(b.out)) // frees an unpacked body
 			return err
 		}
 	}

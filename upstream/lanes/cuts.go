@@ -50,9 +50,10 @@ func (all *cutMessages) passed(t *transmission) {
 // failed records a batch that has failed, if it is a large message that was cut off.
 func (all *cutMessages) failed(t *transmission) {
 	f, _ := t.entry.client.(*forwarder)
-	large := f != nil && t.bytes > max(int64(t.limit.Bytes), minCutBytes) // so it has one message
+	large := f != nil && t.bytes > max(int64(t.limit.Bytes), minCutBytes)
+	alone := t.outgoing == 1 || t.looksAhead // templates can make several messages exceed the limit
 	took := time.Since(t.sentAt)
-	if !large || t.sentAt.IsZero() || took < minCutTime || t.sender.Link == nil || !t.sender.Link.CutSince(t.sentAt) {
+	if !large || !alone || t.sentAt.IsZero() || took < minCutTime || t.sender.Link == nil || !t.sender.Link.CutSince(t.sentAt) {
 		return
 	}
 	wasted, repeated := took, false

@@ -136,7 +136,7 @@ func TestBodyTemplateUnpacksAndQuotes(t *testing.T) {
 	want(t, "error", err, nil)
 	m := message.Message{StoreTimestamp: 7, SysFlag: message.Compressed | message.CompressionZlib}
 	m.Body, _ = message.Compress(message.CompressionZlib, []byte("a\"\n\xff"))
-	_, err = r.Transform.Apply(nil, &m)
+	_, err = r.Transform.Apply(nil, &m, nil)
 	want(t, "error", err, nil)
 	want(t, "body", string(m.Body), `{"at":7,"tag":"","text":"a\"\u000a`+"\ufffd\"}")
 	want(t, "flag", m.SysFlag, 0)

@@ -62,7 +62,7 @@ func (r *route) prepare(m *message.Message) bool {
 		return false
 	}
 	if r.Transform != nil {
-		if _, err := r.Transform.Apply(nil, m); err != nil { // the original has become a dead letter
+		if _, err := r.Transform.Apply(nil, m, nil); err != nil { // the original has become a dead letter
 			return false
 		}
 	}

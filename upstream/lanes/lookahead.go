@@ -43,7 +43,8 @@ func (f *forwarder) addDistant(ctx context.Context, t *transmission, b *buffer) 
 	for len(b.out) > 1 && b.out[len(b.out)-1].QueueOffset > at { // offsets must rise
 		b.out = b.out[:len(b.out)-1]
 	}
-	if b.add(m, t.route.Transform, &t.corrections, f.lane.set) == nil && f.overtaking != nil {
+	reserve := func(bytes int) bool { return bytes <= t.limit.Bytes || t.enlarge(b.bytes+bytes) }
+	if b.add(m, t.route.Transform, &t.corrections, f.lane.set, reserve) == nil && f.overtaking != nil {
 		track := f.trackOf(m)
 		f.overtaking.reach[track] = max(f.overtaking.reach[track], at+1)
 	}

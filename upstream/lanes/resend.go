@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -80,8 +81,14 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 			return
 		}
 		var b buffer
+		reserve := func(bytes int) bool { return t.reserve(&b, bytes) }
 		for i := 0; i < min(len(letters), t.limit.Messages) && b.bytes < t.limit.Bytes; i++ {
-			if err := b.add(&letters[i], r.Transform, &t.corrections, s); err != nil && i == 0 {
+			err := b.add(&letters[i], r.Transform, &t.corrections, s, reserve)
+			if i == 0 && errors.Is(err, lanerule.ErrNoMemory) { // the caller waits for another permit
+				t.weigh(0, 0)
+				result.Probe = probe
+				return
+			} else if i == 0 && err != nil {
 				result.Err = &forward.RejectedError{Reason: err.Error()}
 				return
 			} else if err != nil {

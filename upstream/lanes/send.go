@@ -10,6 +10,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
@@ -152,7 +153,7 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 		f.addDistant(ctx, t, b)
 	}
 	unused := len(b.copied) / len(b.read) * (len(b.read) - len(t.fates))
-	t.weigh(len(b.copied)-unused, b.bytes)
+	t.weigh(max(len(b.copied)-unused, b.bytes), b.bytes) // a template can make more than was read
 	return b
 }
 
@@ -233,6 +234,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 	if f.overtaking != nil && t.track == liveTrack && !f.overtaking.newest.full() {
 		newest = f.overtaking.newest
 	}
+	reserve := func(bytes int) bool { return t.reserve(b, bytes) }
 	t.fates = make([]fate, 0, len(b.read))
 	for i := range b.read {
 		m := &b.read[i]
@@ -248,7 +250,9 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 		case superseded:
 			t.superseded = append(t.superseded, m.StoreSize)
 		case outgoing:
-			if err := b.add(m, t.route.Transform, &t.corrections, f.lane.set); err != nil {
+			if err := b.add(m, t.route.Transform, &t.corrections, f.lane.set, reserve); errors.Is(err, lanerule.ErrNoMemory) {
+				return nil // the queue gets another permit when memory is free
+			} else if err != nil {
 				if len(b.out) > 0 || t.previous != nil { // it is parked when the messages before it are settled
 					return nil
 				}

@@ -193,7 +193,7 @@ func (t *transmission) enlarge(bytes int) (ok bool) {
 	t.locked(func(s *scheduler) {
 		t.resizeLocked(0)
 		switch {
-		case s.cut.pause(int64(bytes)) > 0:
+		case t.route != nil && s.cut.pause(int64(bytes)) > 0: // only a forwarder pauses
 			t.entry.largeBytes = int64(bytes)
 		// A probe would be issued again at once, and there is only one at a time. The other conditions must
 		// be no stricter than those for a permit, for the same reason.
@@ -203,6 +203,12 @@ func (t *transmission) enlarge(bytes int) (ok bool) {
 		}
 	})
 	return ok
+}
+
+// reserve reports whether a template may add a body of this size to b. One that exceeds the permit goes alone, like a
+// large message.
+func (t *transmission) reserve(b *buffer, bytes int) bool {
+	return b.bytes+bytes <= t.limit.Bytes || b.bytes == 0 && t.enlarge(bytes)
 }
 
 // weigh records how many bytes were read, and how many of them will be sent.

@@ -85,7 +85,11 @@ func (d *Driver) encode(m *message.Message, l *limits, local forward.Local) (p p
 		retain: fields.Retain && l.retains, version: l.version,
 	}
 	if d.topic != nil {
-		p.topic = string(d.topic.AppendTo(nil, m))
+		topic, err := d.topic.AppendAddress(nil, m, nil)
+		if err != nil {
+			return p, &forward.RejectedError{Reason: err.Error()}
+		}
+		p.topic = string(topic)
 	} else if p.topic == "" {
 		p.topic = m.Topic
 	}

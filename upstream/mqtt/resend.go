@@ -17,8 +17,9 @@ import (
 // gets the site's own again. That is why a site with an MQTT input has a persistent session even without a downlink.
 
 const (
-	resendBatch = 32 // values that have the connection to themselves; the backlog goes between two batches
-	rateAWS     = 50 // values per second, which is half of what AWS IoT allows
+	resendBatch = 32      // values that have the connection to themselves; the backlog goes between two batches
+	resendBytes = 1 << 20 // end a batch early, because a template can make each value large
+	rateAWS     = 50      // values per second, which is half of what AWS IoT allows
 	// maxReplayWait bounds the wait for the server's own retained messages.
 	maxReplayWait = 30 * time.Second
 	// maxCloses is how many connections may end at a value, by the server's close or its silence, before that is left out.
@@ -117,6 +118,7 @@ func (r *resender) run() {
 		r.awaitReplays()
 	}
 	var batch []publication
+	var bytes int
 	for m := range r.d.Ledger().Local().Retained() {
 		m.Properties = message.AppendProperty(m.Properties, forward.PropertyEdge, r.d.Ledger().Edge())
 		p, err := r.d.encode(m, &r.c.limits, nil)
@@ -131,12 +133,12 @@ func (r *resender) run() {
 			if !r.send(batch) || !r.send([]publication{p}) {
 				return
 			}
-			batch = batch[:0]
-		} else if batch = append(batch, p); len(batch) == resendBatch {
+			batch, bytes = nil, 0
+		} else if batch, bytes = append(batch, p), bytes+p.size(); len(batch) == resendBatch || bytes >= resendBytes {
 			if !r.send(batch) {
 				return
 			}
-			batch = batch[:0]
+			batch, bytes = nil, 0
 		}
 	}
 	if r.send(batch) {

@@ -115,44 +115,100 @@ func (p *piece) resolve() error {
 	return nil
 }
 
-// AppendTo appends the template as filled in from a message.
-func (t Template) AppendTo(dst []byte, m *message.Message) []byte {
-	return t.AppendEscaped(dst, m, nil)
+// Limits of a template's output, in bytes.
+const (
+	MaxBody = 16 << 20
+	// MaxAddress is more than a server takes in a topic, and holds the largest property in a URL.
+	MaxAddress = 128 << 10
+)
+
+// Size returns the bytes that AppendTo would append. It takes no memory, and stops counting once they exceed limit.
+func (t Template) Size(m *message.Message, limit int) (size int) {
+	var buf [message.MaxTopicNameLen]byte
+	for i := 0; i < len(t) && size <= limit; i++ {
+		p := &t[i]
+		size += len(p.text) + p.valueSize(p.value(buf[:0], m))
+	}
+	return size
 }
 
-// AppendEscaped is AppendTo, but escape appends each value from the message, unless it is nil.
-func (t Template) AppendEscaped(dst []byte, m *message.Message, escape func(dst []byte, value string) []byte) []byte {
+// AppendTo appends the template as filled in from a message. The caller must have checked the Size.
+func (t Template) AppendTo(dst []byte, m *message.Message) []byte {
 	var buf [message.MaxTopicNameLen]byte
 	for i := range t {
 		p := &t[i]
-		var value []byte
-		switch p.name {
-		case "":
-		case "topic":
-			value = append(buf[:0], m.Topic...)
-		case "queue":
-			value = strconv.AppendInt(buf[:0], int64(m.QueueID), 10)
-		case "offset":
-			value = strconv.AppendInt(buf[:0], m.QueueOffset, 10)
-		case "time":
-			value = strconv.AppendInt(buf[:0], m.CorrectedStoreTime(), 10)
-		case "body":
-			value = m.Body
-		case "origin":
-			value = origin.Of(m.Properties)
-			if len(value) == 0 {
-				value = append(buf[:0], p.edge...)
-			}
-		default:
-			value, _ = message.Property(m.Properties, p.property)
-		}
+		dst = p.appendValue(append(dst, p.text...), p.value(buf[:0], m))
+	}
+	return dst
+}
+
+// AppendAddress is AppendTo for a topic or URL, and fails beyond MaxAddress. escape, unless it is nil, appends each
+// value from the message.
+func (t Template) AppendAddress(dst []byte, m *message.Message, escape func(dst []byte, value string) []byte) ([]byte, error) {
+	var buf [message.MaxTopicNameLen]byte
+	start := len(dst)
+	for i := range t {
+		p := &t[i]
+		value := p.value(buf[:0], m)
 		if dst = append(dst, p.text...); escape != nil && p.name != "" {
 			dst = escape(dst, string(p.appendValue(nil, value)))
 		} else {
 			dst = p.appendValue(dst, value)
 		}
+		if len(dst)-start > MaxAddress {
+			return dst[:start], fmt.Errorf("the upstream's template makes a topic or URL of more than %d KiB", MaxAddress>>10)
+		}
 	}
-	return dst
+	return dst, nil
+}
+
+// value returns the value of the placeholder, for which it may use buf.
+func (p *piece) value(buf []byte, m *message.Message) (value []byte) {
+	switch p.name {
+	case "":
+	case "topic":
+		value = append(buf, m.Topic...)
+	case "queue":
+		value = strconv.AppendInt(buf, int64(m.QueueID), 10)
+	case "offset":
+		value = strconv.AppendInt(buf, m.QueueOffset, 10)
+	case "time":
+		value = strconv.AppendInt(buf, m.CorrectedStoreTime(), 10)
+	case "body":
+		value = m.Body
+	case "origin":
+		value = origin.Of(m.Properties)
+		if len(value) == 0 {
+			value = append(buf, p.edge...)
+		}
+	default:
+		value, _ = message.Property(m.Properties, p.property)
+	}
+	return value
+}
+
+// valueSize returns the bytes that appendValue appends.
+func (p *piece) valueSize(value []byte) int {
+	if !p.quoted {
+		return len(value)
+	}
+	size := len(`""`)
+	for len(value) > 0 {
+		plain := plainPrefix(value)
+		r, n := utf8.DecodeRune(value[plain:])
+		value = value[plain+n:]
+		size += plain
+		switch {
+		case n == 0:
+		case r == '"' || r == '\\':
+			size += len(`\"`)
+		case r < ' ':
+			size += len(`\u0000`)
+		default:
+			size += utf8.RuneLen(r)
+		}
+	}
+	return size
 }
 
 func (p *piece) appendValue(dst, value []byte) []byte {
@@ -192,5 +248,18 @@ func plainPrefix(text []byte) int {
 
 // Example returns the template's text with an x for each value, to check what surrounds the values.
 func (t Template) Example() string {
-	return string(t.AppendEscaped(nil, &message.Message{}, func(dst []byte, _ string) []byte { return append(dst, 'x') }))
+	var text []byte
+	for _, p := range t {
+		text = append(text, p.text...)
+		if p.name != "" {
+			text = append(text, 'x')
+		}
+	}
+	return string(text)
+}
+
+// AppendEscaped is AppendAddress without its error.
+func (t Template) AppendEscaped(dst []byte, m *message.Message, escape func(dst []byte, value string) []byte) []byte {
+	dst, _ = t.AppendAddress(dst, m, escape)
+	return dst
 }

@@ -2,6 +2,7 @@ package template
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -23,5 +24,24 @@ func FuzzJSONValue(f *testing.F) {
 		if err != nil || !utf8.Valid(text) || got != string([]rune(string(body))) {
 			t.Errorf("%q becomes %q: %v", body, text, err)
 		}
+		if size := quoted.Size(&message.Message{Body: body}, MaxBody); size != len(text) {
+			t.Errorf("the size of %q is given as %d", text, size)
+		}
 	})
+}
+
+func TestAnAddressIsBoundedWithItsEscapes(t *testing.T) {
+	var m message.Message
+	m.SetProperty("p", strings.Repeat("x", 1024))
+	double := func(dst []byte, value string) []byte { return append(dst, value+value...) }
+	for copies, fits := range map[int]bool{64: true, 65: false, 50_000: false} {
+		address, err := ParseAddress(strings.Repeat("{property.p}", copies))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := address.AppendAddress([]byte("a"), &m, double)
+		if (err == nil) != fits || fits && len(got) != 1+MaxAddress || cap(got) > 2*MaxAddress {
+			t.Errorf("%d copies make %d bytes in a buffer of %d: %v", copies, len(got), cap(got), err)
+		}
+	}
 }
