@@ -146,7 +146,10 @@ func (r *request) add(spooled *message.Message, i int) (added, more bool, err er
 
 // partitionOf keeps the messages of a local queue that have no key in one partition.
 func (r *request) partitionOf(m *message.Message, key []byte) (partition, error) {
-	r.topicName = r.d.topic.AppendEscaped(r.topicName[:0], m, appendTopicPart)
+	var err error
+	if r.topicName, err = r.d.topic.AppendAddress(r.topicName[:0], m, appendTopicPart); err != nil {
+		return partition{}, &forward.RejectedError{Reason: err.Error()}
+	}
 	if r.state == nil || r.topic != string(r.topicName) {
 		r.topic, r.state = string(r.topicName), nil
 		if err := template.CheckKafkaTopic(r.topic); err != nil {

@@ -257,9 +257,3 @@ func (t Template) Example() string {
 	}
 	return string(text)
 }
-
-// AppendEscaped is AppendAddress without its error.
-func (t Template) AppendEscaped(dst []byte, m *message.Message, escape func(dst []byte, value string) []byte) []byte {
-	dst, _ = t.AppendAddress(dst, m, escape)
-	return dst
-}

@@ -112,8 +112,13 @@ func (u *URL) For(m *message.Message) (*url.URL, error) {
 	if u.fixed != nil {
 		return new(*u.fixed), nil
 	}
+	path, errPath := u.path.AppendAddress(nil, m, appendEscaped)
+	query, errQuery := u.query.AppendAddress(nil, m, appendEscaped)
+	if err := cmp.Or(errPath, errQuery); err != nil {
+		return nil, err
+	}
 	filled := *u.Example
-	filled.RawPath, filled.RawQuery = string(u.path.AppendEscaped(nil, m, appendEscaped)), string(u.query.AppendEscaped(nil, m, appendEscaped))
+	filled.RawPath, filled.RawQuery = string(path), string(query)
 	meant := strings.Split(u.Example.EscapedPath(), "/")
 	for i, segment := range strings.Split(filled.RawPath, "/") {
 		if segment != meant[i] && (segment == "" || segment == "." || segment == "..") {
