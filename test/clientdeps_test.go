@@ -28,6 +28,7 @@ var clientDependencies = []string{
 	module + "/internal/sched/wake",
 	module + "/internal/text/javahash",
 	module + "/internal/text/javaprops",
+	module + "/internal/text/pemfile",
 	module + "/protocol/...",
 	module + "/remoting",
 	module + "/sockets",
