@@ -132,9 +132,10 @@ func TestIdleJetStreamUpstreamIsQuietForADay(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		hub, commands := startDistantHub(t, 200*time.Millisecond), make(chan string, 1)
 		sender, settings := hub.senders()["core"], downlink.Settings{}
-		for n := range 12 {
-			settings[fmt.Sprint("d", n)] = downlink.Subscription{Upstream: "core", Sender: sender, Stream: "COMMANDS", From: fmt.Sprint("commands.", n), To: "commands"}
+		subscription := func(n int) downlink.Subscription {
+			return downlink.Subscription{Upstream: "core", Sender: sender, Stream: "COMMANDS", From: fmt.Sprint("commands.", n), To: "commands"}
 		}
+		settings["d0"] = subscription(0)
 		running(t, sender.Run)
 		links := sure(downlink.New(downlink.Options{
 			Settings: settings, Edge: "e", Flush: func(context.Context) error { return nil },
@@ -160,6 +161,12 @@ func TestIdleJetStreamUpstreamIsQuietForADay(t *testing.T) {
 		if got := <-commands; got != "open" || time.Since(sent) > time.Second {
 			t.Errorf("got %q after %s", got, time.Since(sent))
 		}
+		three := downlink.Settings{"d0": subscription(0), "d1": subscription(1), "d2": subscription(2)}
+		links.Apply(three)
+		wantDay(800_000 + 2*400_000)
+		sender.Features().Link.SetDailyBudget(2_000_000)
+		time.Sleep(time.Hour) // for the waiting pulls
+		wantDay(600_000)
 		links.Apply(nil)
 		wantDay(220_000)
 	})

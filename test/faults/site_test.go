@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -49,7 +50,8 @@ type site struct {
 	doubled, outOfOrder int
 }
 
-func newSite(t *testing.T, k kind) *site {
+// newSite starts a site. more has further keys of the section sidecar.
+func newSite(t *testing.T, k kind, more ...string) *site {
 	s := &site{t: t, kind: k, network: netns.New(t, netns.EthernetMTU, *seed), arrived: map[int64]string{}}
 	s.edge, s.core = s.network.AddHost(), s.network.AddHost()
 	s.http = s.edge.HTTPClient()
@@ -60,7 +62,8 @@ sidecar:
   store: {segment: 16MiB}
   upstreams: {up: {%s, timeout: 3s, backoff: {min: 1s, max: 5s}}}
   routes: [{topics: ["*"], upstream: up}]
-`, t.TempDir(), k.config)
+  %s
+`, t.TempDir(), k.config, strings.Join(more, "\n  "))
 	s.newDisk()
 	s.startServer()
 	s.startSidecar()

@@ -26,12 +26,16 @@ const (
 	ackWait = 10 * time.Second
 	// callTimeout is long, for on a slow link an answer waits behind messages.
 	callTimeout = 30 * time.Second
-	// pullGrace is how long after a pull request's expiry the server's response may take.
-	pullGrace = 5 * time.Second
-	// idlePull is how long a pull waits on an empty consumer, for each downlink of the upstream, so that their
-	// traffic does not grow with their number. A server tells a waiting pull about a deleted consumer and a new
-	// leader; the expiry finds a pull that another server has lost in a crash.
-	idlePull = 10 * time.Minute
+	// pullGrace is how late a pull request's heartbeat, or the notice of its expiry, may be.
+	pullGrace = 3 * time.Second
+	// idlePull is how long a pull waits on an empty consumer.
+	idlePull = time.Hour
+	// idleHeartbeat is how often the server confirms such a pull. It tells a waiting pull about a deleted consumer and a new
+	// leader, but not that a crash or a broken link between servers has lost it. With pullGrace and a few round trips,
+	// the interval stays below a minute. A shorter one would take an idle link beyond 0.8 MB a day.
+	idleHeartbeat = 54 * time.Second
+	// heartbeatBytes is the size of a heartbeat on the wire, with TLS and the headers of all packets.
+	heartbeatBytes = 240
 	// maxHeldBytes bounds the messages beyond one batch that wait in memory to be put in order.
 	maxHeldBytes = 16 << 20
 )
@@ -78,7 +82,10 @@ func (c *consumer) session(ctx context.Context) error {
 	if c.source == "" {
 		c.load(fmt.Sprint(conn.Opts.Servers, c.apiPrefix(), c.Stream)) // another server can have a stream of the same name
 	}
-	err = c.consume(ctx, conn)
+	// A new start checks what else the server has lost. Its new inbox also ends a request that has lost only a heartbeat.
+	for err = c.consume(ctx, conn); errors.Is(err, errPullLost); err = c.consume(ctx, conn) {
+		c.Logger().Info("the server has lost the downlink's pull request; sending another")
+	}
 	return fmt.Errorf("consumer %s of stream %s: %w", c.Group, c.Stream, cmp.Or(context.Cause(ctx), err))
 }
 
@@ -162,7 +169,7 @@ func (c *consumer) consume(ctx context.Context, conn *nats.Conn) error {
 	if err := c.resume(ctx, js, durable.CachedInfo()); err != nil {
 		return err
 	}
-	sub, err := conn.SubscribeSync(conn.NewInbox())
+	sub, err := conn.SubscribeSync(c.fetcher.driver.o.InboxPrefix + "." + inboxToken()) // short, for each heartbeat has it
 	if err != nil {
 		return err
 	}
@@ -197,7 +204,7 @@ func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer, in *i
 			want = int(min(max(info.NumPending, 1), pullBatch))
 		} else if !in.redelivering && atMost(pullBatch+1, config.MaxAckPending) > pullBatch {
 			// The server would fill each pull with new messages until the lost ones are due.
-			if err := in.receive(ctx, want, config.AckWait+time.Second); err != nil {
+			if _, err := in.receive(ctx, want, config.AckWait+time.Second); err != nil {
 				return err
 			}
 			want = info.NumAckPending - len(in.held)
@@ -205,7 +212,8 @@ func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer, in *i
 				continue
 			}
 		}
-		if info.NumPending == 0 && want == 1 && len(in.held) == 0 {
+		// Beyond max_waiting, the server rejects a plain request, but drops one with heartbeats without a word.
+		if info.NumPending == 0 && want == 1 && len(in.held) == 0 && info.NumWaiting < config.MaxWaiting {
 			if err := c.awaitMessage(ctx, in, config.MaxRequestExpires); err != nil {
 				return err
 			}
@@ -214,7 +222,7 @@ func (c *consumer) follow(ctx context.Context, durable jetstream.Consumer, in *i
 		}
 		began := time.Now()
 		n := atMost(min(want, size), config.MaxRequestBatch, config.MaxAckPending)
-		if _, err := in.pull(ctx, n, atMost(longPoll, config.MaxRequestExpires)); err != nil {
+		if _, err := in.pull(ctx, n, atMost(longPoll, config.MaxRequestExpires), 0); err != nil {
 			return err
 		}
 		// No more is asked for than the link carries in a few seconds.
@@ -230,14 +238,15 @@ func clockOf(info *jetstream.ConsumerInfo) fetch.Clock {
 	return fetch.Clock{Said: cmp.Or(info.TimeStamp, time.Now()), At: time.Now()}
 }
 
-// awaitMessage pulls until a message arrives or the server does not respond.
+// awaitMessage pulls until a message arrives or the request is lost. A small daily budget makes the heartbeats rarer.
 func (c *consumer) awaitMessage(ctx context.Context, in *inbox, maxExpires time.Duration) error {
-	for {
-		expired, err := in.pull(ctx, 1, atMost(idlePull*time.Duration(c.UpstreamDownlinks()), maxExpires))
-		if err != nil || !expired {
+	for len(in.held) == 0 {
+		heartbeat := max(idleHeartbeat, c.fetcher.driver.link.PingInterval(heartbeatBytes, c.UpstreamDownlinks()))
+		if err := in.await(ctx, heartbeat, maxExpires); err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
 // atMost returns n or the lowest limit below it. A limit that is not positive means unlimited.

@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,47 +23,91 @@ type inbox struct {
 	redelivering bool                // the latest message had been delivered before
 }
 
+// errPullLost means that the server has neither ended a pull request nor said that it still has it.
+var errPullLost = errors.New("the server has lost the pull request")
+
 // pull requests n messages and waits until they have arrived or the request has expired. It sets no
 // byte limit: the consumer's max_bytes applies only to requests that do, and would block a larger message.
-// expired means that the server has ended the request and no message is held.
-func (in *inbox) pull(ctx context.Context, n int, expires time.Duration) (expired bool, err error) {
-	request := fmt.Appendf(nil, `{"batch":%d,"expires":%d}`, n, expires)
+// Unless heartbeat is 0, the server confirms the request at that interval, which is at most half of expires.
+// silent means that the server has sent nothing for longer than it should.
+func (in *inbox) pull(ctx context.Context, n int, expires, heartbeat time.Duration) (silent bool, err error) {
+	request := fmt.Appendf(nil, `{"batch":%d,"expires":%d,"idle_heartbeat":%d}`, n, expires, heartbeat)
 	if err := in.conn.PublishRequest(in.pullSubject, in.sub.Subject, request); err != nil {
 		return false, err
 	}
 	began := time.Now()
-	if err := in.receive(ctx, n, expires+pullGrace); err != nil || len(in.held) > 0 {
-		return false, err
+	if silent, err := in.receive(ctx, n, cmp.Or(heartbeat, expires)+pullGrace); err != nil || len(in.held) > 0 || silent {
+		return silent, err
 	}
-	took := time.Since(began)
-	wake.Sleep(ctx, minPullInterval-took)
-	return took < expires+pullGrace, ctx.Err()
+	wake.Sleep(ctx, minPullInterval-time.Since(began))
+	return false, ctx.Err()
 }
 
 // minPullInterval keeps an idle downlink from spinning on a consumer with a very short max_expires.
 const minPullInterval = 250 * time.Millisecond
 
-// receive collects up to n messages. It returns early on a timeout or when a pull request expires.
-func (in *inbox) receive(ctx context.Context, n int, timeout time.Duration) error {
-	limited, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for range n {
+// receive collects up to n messages. It returns early when a pull request expires, and with timedOut when
+// the timeout has passed since the call or the last heartbeat.
+func (in *inbox) receive(ctx context.Context, n int, timeout time.Duration) (timedOut bool, err error) {
+	for deadline := time.Now().Add(timeout); n > 0; {
+		limited, cancel := context.WithDeadline(ctx, deadline)
 		m, err := in.sub.NextMsgWithContext(limited)
+		cancel()
 		if errors.Is(err, context.DeadlineExceeded) {
-			return ctx.Err()
+			return true, ctx.Err()
 		} else if err != nil {
-			return err
+			return false, err
 		}
-		meta, err := m.Metadata()
-		if err != nil { // a status message
-			if status := m.Header.Get("Status"); status != "404" && status != "408" {
-				return fmt.Errorf("pull request rejected: %s %s", status, m.Header.Get("Description"))
-			}
-			return nil
+		meta, err := m.Metadata() // fails for a status message
+		switch status := m.Header.Get("Status"); {
+		case err == nil:
+			in.held[meta.Sequence.Stream], in.redelivering = delivery{m, meta}, meta.NumDelivered > 1
+			n--
+		case status == "100":
+			deadline = time.Now().Add(timeout)
+		case status == "404", status == "408":
+			return false, nil
+		default:
+			return false, fmt.Errorf("pull request rejected: %s %s", status, m.Header.Get("Description"))
 		}
-		in.held[meta.Sequence.Stream], in.redelivering = delivery{m, meta}, meta.NumDelivered > 1
 	}
-	return nil
+	return false, nil
+}
+
+// await waits for one message, or for the expiry of its request. It returns errPullLost if the server falls silent.
+// maxExpires is the consumer's limit, or 0.
+func (in *inbox) await(ctx context.Context, heartbeat, maxExpires time.Duration) error {
+	expires := atMost(max(idlePull, 2*heartbeat), maxExpires)
+	if expires < 2*heartbeat { // the server would reject it, so the expiry serves as the heartbeat
+		expires = min(expires, heartbeat)
+		heartbeat = 0
+	}
+	began := time.Now()
+	silent, err := in.pull(ctx, 1, expires, heartbeat)
+	// An early expiry is that of an earlier request. If it ended the wait, two requests would have heartbeats from then on.
+	for err == nil && len(in.held) == 0 && (silent || time.Since(began) < expires/2) {
+		if silent {
+			if err := in.awaitTransfer(ctx); err != nil {
+				return err
+			}
+		}
+		silent, err = in.receive(ctx, 1, cmp.Or(heartbeat, expires)+pullGrace)
+	}
+	return err
+}
+
+// awaitTransfer returns errPullLost unless something was on its way. On a slow link, a message can take longer than a heartbeat's
+// interval. The response to a ping follows it.
+func (in *inbox) awaitTransfer(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, idlePull) // the connection's own pings find a dead link
+	defer cancel()
+	if err := in.conn.FlushWithContext(ctx); err != nil {
+		return err
+	}
+	if arrived, _, err := in.sub.Pending(); err != nil || arrived > 0 {
+		return err
+	}
+	return errPullLost
 }
 
 // full reports whether the held messages must be stored to bound memory.
