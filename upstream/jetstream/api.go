@@ -11,6 +11,9 @@ import (
 	natsjs "github.com/nats-io/nats.go/jetstream"
 )
 
+// leaderlessRepeat is how often a stream that has lost its leader is asked for its description.
+const leaderlessRepeat = time.Second
+
 // An apiRequest is a JetStream API request that awaits its response.
 type apiRequest struct {
 	subject string
@@ -83,15 +86,25 @@ func (c *natsConn) exchange(ctx context.Context, subject string, body []byte) (*
 	if denied != nil {
 		return nil, denied
 	}
-	if err := c.nc.PublishRequest(subject, c.reply(number), body); err != nil {
+	send := func() error {
+		c.s.CountWire(len(subject) + len(c.inbox) + len(body))
+		return c.nc.PublishRequest(subject, c.reply(number), body)
+	}
+	if err := send(); err != nil {
 		return nil, err
 	}
-	c.s.CountWire(len(subject) + len(c.inbox) + len(body))
+	// A cluster ignores requests for a description until it has noticed the crash of the stream's leader.
+	var repeat <-chan time.Time
+	if c.leaderless.Load() && subject == c.apiSubject("STREAM.INFO."+c.s.o.Stream) {
+		repeat = time.Tick(leaderlessRepeat)
+	}
 	ticker := time.NewTicker(c.s.o.AckTimeout)
 	defer ticker.Stop()
-	for {
-		received := c.socket.received.Load()
+	for received := c.socket.received.Load(); ; {
 		select {
+		case <-repeat:
+			_ = send() // fails only with the connection
+			continue
 		case <-r.done:
 			return r.msg, r.err
 		case <-ctx.Done():
@@ -107,6 +120,7 @@ func (c *natsConn) exchange(ctx context.Context, subject string, body []byte) (*
 		if !arriving {
 			return nil, nats.ErrTimeout
 		}
+		received = c.socket.received.Load()
 	}
 }
 

@@ -104,6 +104,9 @@ func (p *publication) Explain(err error) error {
 	switch {
 	case errors.Is(err, forward.ErrRestart):
 		return err
+	case errors.Is(err, nats.ErrNoResponders) && p.covered: // the next attempt finds out if it was deleted or changed
+		p.c.leaderless.Store(true)
+		err = fmt.Errorf("stream %s does not respond; it may be electing a leader, or its server may be out of reach: %w", p.s.o.Stream, err)
 	case errors.Is(err, nats.ErrNoResponders), errors.Is(err, errOtherStream), errorCode(err) == codeWrongStream:
 		if p.s.o.Stream != "" {
 			err = fmt.Errorf("expected stream %s: %w", p.s.o.Stream, err)

@@ -85,6 +85,8 @@ type inspection struct {
 
 	described atomic.Bool // the last inspection got the stream's description
 	missing   atomic.Bool // the last inspection found that there is no such stream
+	// leaderless means that a publish has found nobody for the stream, which has not been described since.
+	leaderless atomic.Bool
 	// silent means that the API does not describe a stream that stores messages. Publishers then no
 	// longer wait for inspections.
 	silent    atomic.Bool
@@ -135,6 +137,7 @@ func (s *Driver) inspect(ctx context.Context, c *natsConn) error {
 		c.stamp(info)
 		s.info.Store(info)
 		c.silent.Store(false)
+		c.leaderless.Store(false)
 		c.mu.Lock()
 		c.acks = newAckReader(s.o.Stream, cmp.Or(s.o.Domain, info.Domain, c.acks.domain), s.o.Domain != "")
 		c.mu.Unlock()
