@@ -32,10 +32,12 @@ const (
 var errNoLookUp = errors.New("cannot look for the rows from before a restore")
 
 // countCopies takes the parameters of insertRows. It returns the number of each message that has equal rows, from 1, and how many.
-// It sorts where a join could compare each message with each row of its millisecond. Earlier releases have stored identity.PropertyVia.
+// It sorts where a join could compare each message with each row of its millisecond. Earlier releases have stored identity.PropertyVia,
+// and no body beside a raw_body.
 const countCopies = `WITH m AS (SELECT * FROM ROWS FROM (unnest($1),unnest($2),unnest($3),unnest($4),unnest($5),unnest($6),unnest($7),unnest($8)) ` +
 	`WITH ORDINALITY m(time,origin,topic,ordering_key,id,body,raw_body,properties,n)) ` +
-	`SELECT n, copies FROM (SELECT n, count(*) FILTER (WHERE n IS NULL) OVER (PARTITION BY id,time,origin,topic,ordering_key,body,raw_body,properties) copies FROM (` +
+	`SELECT n, copies FROM (SELECT n, count(*) FILTER (WHERE n IS NULL) ` +
+	`OVER (PARTITION BY id,time,origin,topic,ordering_key,CASE WHEN raw_body IS NULL THEN body END,raw_body,properties) copies FROM (` +
 	`SELECT time,origin,topic,ordering_key,id,body::jsonb,raw_body,properties::jsonb,n FROM m UNION ALL ` +
 	`SELECT time,origin,topic,ordering_key,id,body::jsonb,raw_body,nullif(properties::jsonb-'` + identity.PropertyVia + `','{}'),NULL FROM %s ` +
 	`WHERE (origin,time) IN (SELECT origin,time FROM m)) a) b WHERE n>0 AND copies>0`

@@ -113,7 +113,8 @@ func (a *jsonArray) add(r *row) {
 	}
 	if r.body != nil {
 		b = append(append(b, `,"body":`...), r.body...)
-	} else {
+	}
+	if r.rawBody != nil {
 		b = append(hex.AppendEncode(append(b, `,"raw_body":"\\x`...), r.rawBody), '"') // the text format of bytea
 	}
 	a.text = append(b, '}')

@@ -30,8 +30,11 @@ func TestOnlyAnEqualRowIsACopy(t *testing.T) {
 	old := readings(0, 10)
 	old[1].Body = []byte("no JSON")
 	old[2].SetProperty(message.PropertyTags, "warm")
+	old[6].Body = []byte("[6]\x00")
+	old[7].Body = []byte("[7]\x00")
 	forwardtest.SendAll(t, startOn(t, s, "readings", ""), old)
 	s.SQL(`UPDATE readings SET properties = coalesce(properties, '{}') || '{"SLUICE_VIA": "x"}'`) // as an earlier release has stored them
+	s.SQL(`UPDATE readings SET body = NULL WHERE body = '[6]'`)                                   // likewise
 
 	// Each has the id of a row, and differs from it in one column.
 	others := readings(0, 4)

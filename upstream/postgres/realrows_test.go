@@ -69,7 +69,7 @@ func TestEachBodyIsStored(t *testing.T) {
 	}
 	inBothModes(t, s, func(t *testing.T, d *Driver) {
 		requireEqual(t, deliver(t, d, ms))
-		rows := s.SQL(`SELECT raw_body IS NULL, encode(raw_body, 'hex') FROM readings WHERE body IS NULL OR raw_body IS NULL ORDER BY id`)
+		rows := s.SQL(`SELECT raw_body IS NULL, encode(raw_body, 'hex') FROM readings ORDER BY id`)
 		if len(rows) != len(all) {
 			t.Fatalf("%d rows of %d", len(rows), len(all))
 		}
@@ -82,6 +82,26 @@ func TestEachBodyIsStored(t *testing.T) {
 				t.Errorf("%.40q is stored as %.40s", body, rows[i])
 			}
 		}
+	})
+}
+
+func TestFramedJSONIsInBothColumns(t *testing.T) {
+	t.Parallel()
+	s := pg.Start(t)
+	ms := forwardtest.Spooled(0, len(framedBodies))
+	var want []string
+	for i, c := range framedBodies {
+		ms[i].Body = []byte(c.sent)
+		if c.property != "" {
+			ms[i].SetProperty(c.property, c.mediaType)
+		}
+		if want = append(want, c.body+"|"); c.raw {
+			want[i] += hex.EncodeToString(ms[i].Body)
+		}
+	}
+	inBothModes(t, s, func(t *testing.T, d *Driver) {
+		requireEqual(t, deliver(t, d, ms))
+		requireEqual(t, s.SQL(`SELECT body, encode(raw_body, 'hex') FROM readings ORDER BY id`), want...)
 	})
 }
 

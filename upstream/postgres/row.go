@@ -4,10 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"mime"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/internal/props/origin"
+	"github.com/sluicemq/sluice/internal/text/charset"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
@@ -19,7 +24,7 @@ const maxTime = 253402300799999
 type row struct {
 	time                           int64 // in Unix milliseconds
 	origin, topic, orderingKey, id []byte
-	body, rawBody                  []byte // exactly one is nil
+	body, rawBody                  []byte // at least one is not nil
 	properties                     []byte // a JSON object
 
 	topicBuffer, propertyBuffer []byte
@@ -40,15 +45,42 @@ func (r *row) fill(t *forward.Transfer, spooled *message.Message, edge []byte) e
 	r.topicBuffer = append(r.topicBuffer[:0], m.Topic...)
 	r.origin, r.topic = validText(r.origin), validText(r.topicBuffer)
 	r.splitProperties(m.Properties, cmp.Or(t.KeyProperty, t.OrderingKey))
-	switch {
-	case fitsJSONB(m.Body):
-		r.body, r.rawBody = m.Body, nil
-	case m.Body == nil:
+	r.setBody(m.Body, declaredCharset(m.Properties))
+	return nil
+}
+
+// setBody sets body to the JSON that a message has, and rawBody to its bytes unless they are exactly that JSON.
+func (r *row) setBody(body []byte, declared string) {
+	switch text := plainText(body, declared); {
+	case !bytes.Equal(text, body) && fitsJSONB(text):
+		r.body, r.rawBody = text, body
+	case fitsJSONB(body): // also if the declared charset is wrong
+		r.body, r.rawBody = body, nil
+	case body == nil:
 		r.body, r.rawBody = nil, []byte{}
 	default:
-		r.body, r.rawBody = nil, m.Body
+		r.body, r.rawBody = nil, body
 	}
-	return nil
+}
+
+// plainText returns a body in UTF-8, without a byte order mark and the final zeros of a C string.
+func plainText(body []byte, declared string) []byte {
+	// A body in an unsupported charset stays as it is.
+	if decoder, _ := charset.NewDecoder(declared, body); decoder != nil && len(body) <= maxJSONBytes {
+		body = decoder.Append(nil, body)
+	}
+	return bytes.TrimRight(bytes.TrimPrefix(body, []byte(charset.Mark)), "\x00")
+}
+
+// declaredCharset returns the charset of a message's media type in lower case, or "".
+func declaredCharset(properties []byte) string {
+	for _, name := range [...]string{httpprops.ContentType, mqttprops.ContentType} {
+		if mediaType, _ := message.Property(properties, name); bytes.IndexByte(mediaType, ';') >= 0 {
+			_, parameters, _ := mime.ParseMediaType(string(mediaType)) // malformed parameters declare no charset
+			return strings.ToLower(parameters["charset"])
+		}
+	}
+	return ""
 }
 
 // splitProperties sets the columns that come from properties. keyProperty, if not empty, names the ordering key.
