@@ -20,8 +20,8 @@ import (
 type Sharing struct {
 	// SameTarget reports whether an upstream with a Features.Destination stores messages as this one does, at whatever address.
 	SameTarget func(destination string) bool
-	// User is that of the login, which can decide where a message is stored.
-	User string
+	// Session is a digest of the other settings that the receiver sees, such as the user. They can decide how a message is stored.
+	Session string
 	// Store returns the Cursor.Store of the receiver, or "" if it has no cursors. It may answer from memory.
 	Store func(ctx context.Context) (string, error)
 }

@@ -135,6 +135,8 @@ func (s *Set) apply(to Settings, rollBack bool) {
 	}
 	s.reroute(next, existing)
 	s.dropLanes(old, history, rollBack)
+	_, logEnd, _ = s.spool.Extent()
+	s.saveHistory(func(all records) { all.closePeriods(logEnd) })
 	// After a crash, only a route's current failover upstreams report the messages that its cursor repeats.
 	if before := old.rules.failovers(); len(before) > 0 && !slices.Equal(before, rules.failovers()) {
 		_ = s.spool.SaveCursors() // the spool reports a failed save and retries it

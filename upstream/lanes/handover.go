@@ -35,10 +35,18 @@ func (s *Set) successor(c *spool.Cursor, rules rules, upstreams map[string]Upstr
 }
 
 // replacement returns the upstream of a lane that is new to a queue and continues the work of r, or "".
+// Where parallel routes lead to one destination, only a lane that stores messages as r does is r under a new name.
 func (r record) replacement(q *spool.Queue, lanes rules, upstreams map[string]Upstream) string {
+	sameDestination := func(lane *rule) bool {
+		return r.Destination != "" && r.Destination == destinationOf(upstreams[lane.Upstream])
+	}
 	for _, lane := range lanes {
 		name := lane.Upstream
-		renamed := r.Destination != "" && r.Destination == destinationOf(upstreams[name])
+		renamed := sameDestination(lane)
+		parallel := r.Parallel || slices.ContainsFunc(lanes, func(other *rule) bool { return other != lane && sameDestination(other) })
+		if sharing := featuresOf(upstreams[name]).Sharing; renamed && parallel && sharing != nil {
+			renamed = r.storedLike(lane, sharing.Session, q.Topic(), stillOpen-1)
+		}
 		if cursorOf(q, name) == nil && (renamed || r.Heir == name || slices.Contains(r.Formerly, name)) {
 			return name
 		}

@@ -34,6 +34,12 @@ type record struct {
 	Destination string `json:"destination,omitempty"`
 	// RetargetedAt is where the spool's log ended when the upstream last began to store messages in another way; see forward.Sharing.
 	RetargetedAt int64 `json:"retargeted_at,omitempty"`
+	// Periods says how it has stored messages, oldest first. It and the next two are only for an upstream with forward.Sharing.
+	Periods []period `json:"periods,omitempty"`
+	// Parallel means that another upstream with the same target has had a route for one of its topics at the same time.
+	Parallel bool `json:"parallel,omitempty"`
+	// Failovers lists the failover upstreams that its routes have had, except those with a parallel route.
+	Failovers []string `json:"failovers,omitempty"`
 	// Heir takes over each of its cursors that loses its lane.
 	Heir string `json:"heir,omitempty"`
 	// Formerly lists the upstreams whose cursors it has taken over.
@@ -86,8 +92,11 @@ func (h *history) update(change func(records)) error {
 func (all records) remember(to Settings, logEnd int64) {
 	for name, u := range to.Upstreams {
 		r := all[name]
-		if sharing := featuresOf(u).Sharing; sharing != nil && r.Destination != "" && !sharing.SameTarget(r.Destination) {
-			r.RetargetedAt = logEnd
+		if sharing := featuresOf(u).Sharing; sharing != nil {
+			if r.Destination != "" && !sharing.SameTarget(r.Destination) {
+				r.RetargetedAt = logEnd
+			}
+			r.rememberSharing(name, sharing, to)
 		}
 		r.Destination, r.Lanes = destinationOf(u), nil
 		all[name] = r
@@ -132,6 +141,9 @@ func (all records) isHeir(name string) bool {
 // succeed records that heir takes over cursors of old.
 func (all records) succeed(old, heir string) {
 	r := all[heir]
+	if !slices.Contains(r.Formerly, old) { // the cursors also cover what old has stored
+		r.Periods = slices.Concat(all[old].Periods, r.Periods)
+	}
 	for _, name := range append([]string{old}, all[old].Formerly...) {
 		if name != heir && !slices.Contains(r.Formerly, name) {
 			r.Formerly = append(slices.Clip(r.Formerly), name)

@@ -1,6 +1,10 @@
 package lanes
 
-import "github.com/sluicemq/sluice/upstream/forward"
+import (
+	"slices"
+
+	"github.com/sluicemq/sluice/upstream/forward"
+)
 
 // This file decides whose cursors at the receiver a batch uses; see forward.Sharing.
 
@@ -34,7 +38,7 @@ func (t *transmission) chooseLedger(r *route) {
 // that the route would store, unless the peer has stored it in the same way.
 //
 // An upstream without a route for the topic counts as an earlier name of this one, whatever it has made of the messages.
-// One with a route may be meant to store them differently, as when a second table is filled before the first is replaced.
+// That does not hold once either has had a parallel route, which may be meant to store them differently, as for another tenant.
 func (s *Set) peers(sharing *forward.Sharing, own *route, topic string, logOffset int64) map[string]bool {
 	history, plan, found := s.history.load(), s.plan.Load(), map[string]bool{}
 	for name, known := range history {
@@ -42,16 +46,12 @@ func (s *Set) peers(sharing *forward.Sharing, own *route, topic string, logOffse
 		if name == own.Upstream || filtered || !sharing.SameTarget(known.Destination) {
 			continue
 		}
-		r := plan.route(name, topic)
-		if r == nil || r.storesLike(own, sharing.User) && logOffset >= known.RetargetedAt {
-			found[name] = r != nil
+		hasRoute := plan.route(name, topic) != nil
+		parallel := known.Parallel || history[own.Upstream].Parallel
+		replaced := !hasRoute && (!parallel || slices.Contains(known.Failovers, own.Upstream))
+		if replaced || logOffset >= known.RetargetedAt && known.storedLike(own.rule, sharing.Session, topic, logOffset) {
+			found[name] = hasRoute
 		}
 	}
 	return found
-}
-
-// storesLike reports whether two routes make the same of a message. user is that of the other's upstream.
-func (r *route) storesLike(other *route, user string) bool {
-	sharing := r.schedulers[0].sender.Load().Sharing
-	return sharing != nil && sharing.User == user && r.topic == other.topic && r.transformText() == other.transformText()
 }

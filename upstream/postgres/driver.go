@@ -6,7 +6,7 @@
 // still in the network, so the position that it returns is final. A restored database has an older position, which
 // the next request or an inspection finds (audit.go).
 //
-// Upstreams with one database and an equal table or statement share their cursors (peers.go). A restored spool has other
+// Upstreams that write the same rows into one database share their cursors (peers.go). A restored spool has other
 // offsets than its cursors, so its rows are compared with the table's instead (copies.go).
 //
 // No transaction relies on the state of its session, not even on a prepared statement, so a pooler may give each to another.
@@ -53,7 +53,8 @@ type Options struct {
 // siteName is Site.Broker for all databases.
 const siteName = "postgres"
 
-// selectsSchema matches the options of a URL that can give a name in a statement another meaning.
+// selectsSchema matches the options of a URL that can give a name in a statement another meaning. They are part of the
+// destination. Other options are part of the session only, so that a failover upstream can have its own.
 var selectsSchema = regexp.MustCompile(`(?i)search.path|role`)
 
 // A Driver sends to one database.
@@ -137,7 +138,7 @@ func (d *Driver) Reset(forward.Remedy) { d.pool.closeAll() }
 func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination, UseLedger: d.UseLedger, Link: d.pool.link, UseSecret: d.pool.usePassword,
-		Sharing: &forward.Sharing{SameTarget: d.sameTarget, User: d.pool.url.User, Store: d.store},
+		Sharing: &forward.Sharing{SameTarget: d.sameTarget, Session: d.session(), Store: d.store},
 		Confirm: d.Audit, Problems: d.problems,
 		Verify: func(ctx context.Context, _ string) error { return d.verify(ctx) },
 		Probe: func(ctx context.Context) error {

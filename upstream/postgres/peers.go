@@ -2,6 +2,9 @@ package postgres
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -17,6 +20,14 @@ import (
 // sameTarget implements forward.Sharing.SameTarget.
 func (d *Driver) sameTarget(destination string) bool {
 	return strings.HasPrefix(destination, siteName+" ") && strings.HasSuffix(destination, d.target)
+}
+
+// session returns forward.Sharing.Session. It covers all of the startup message, which a default, a trigger or a policy can
+// read. The name of the database is among that, because a pooler can have several for one, each with its own settings.
+func (d *Driver) session() string {
+	login := d.pool.config
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q%q%q", login.User, login.Database, login.RuntimeParams["options"], login.RuntimeParams["application_name"]))
+	return hex.EncodeToString(sum[:8])
 }
 
 // store implements forward.Sharing.Store.
