@@ -34,6 +34,7 @@ func newSend(s streams) *cobra.Command {
 		Long: `Send one message. If MESSAGE is - or missing, send each non-empty line of stdin as a message.
 For each stored message, print its ID, queue and offset. A sidecar also reports the acknowledgement level.
 The exit code is 1 if a broker stores a message but cannot confirm its flush or its replication.
+Lines end with LF or CRLF. Without an LF in the first 4 MiB they end with CR, and are sent once that much or all has come.
 Line ends and byte order marks are removed, and UTF-16 input with such a mark is converted; other bytes are unchanged.
 RocketMQ does not store empty property values and splits keys at spaces; the command warns about both.
 

@@ -93,6 +93,17 @@ func TestLinesOfStdin(t *testing.T) {
 	}
 }
 
+func TestLinesOfStdinEndWithCRIfThereIsNoLF(t *testing.T) {
+	for text, want := range map[string][]string{"a,1\rb,2\r\rc,3": {"a,1", "b,2", "c,3"}, "1%\r2%\nb\r": {"1%\r2%", "b"}, "\xff\xfea\x00\r\x00b\x00": {"a", "b"}} {
+		if got, err := allLines(text); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%q: %q, %v", text, got, err)
+		}
+	}
+	if got, err := allLines(strings.Repeat(strings.Repeat("x", 1023)+"\r", 5000)); err != nil || len(got) != 5000 {
+		t.Errorf("more than the longest line: %d, %v", len(got), err)
+	}
+}
+
 func FuzzLinesOfUTF16(f *testing.F) {
 	f.Add("a\x00\r\x00\n\x00\x3d\xd8\x27\xdd\x3d\xd8")
 	f.Fuzz(func(t *testing.T, text string) {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -39,12 +38,12 @@ func lines(in io.Reader) bodySource {
 				return nil, fmt.Errorf("cannot read stdin: %w", err)
 			}
 			scanner = bufio.NewScanner(text)
-			scanner.Buffer(make([]byte, 0, 64<<10), maxLine+len("\r\n"))
+			splitter := charset.LineSplitter{Lookahead: maxLine + len("\r\n")}
+			scanner.Buffer(make([]byte, 0, 64<<10), splitter.Lookahead)
+			scanner.Split(splitter.Split)
 		}
-		for scanner.Scan() && scanner.Err() == nil { // after a read error the last line is incomplete
-			if line := bytes.TrimPrefix(scanner.Bytes(), []byte(charset.Mark)); len(line) > 0 {
-				return line, nil
-			}
+		if scanner.Scan() && scanner.Err() == nil { // after a read error the last line is incomplete
+			return scanner.Bytes(), nil
 		}
 		if errors.Is(scanner.Err(), bufio.ErrTooLong) {
 			return nil, fmt.Errorf("cannot read stdin: the next line is longer than %d bytes", maxLine)

@@ -1,6 +1,6 @@
 package web
 
-import "bytes"
+import "github.com/sluicemq/sluice/internal/text/charset"
 
 // A splitter calls record with each record of text, in order, and stops at the first error.
 //
@@ -11,22 +11,19 @@ type splitter func(text []byte, final bool, record func([]byte) error) error
 // splitters are the values of the parameter "split".
 var splitters = map[string]splitter{"lines": splitLines, "json": splitJSON}
 
-// splitLines yields every line that is not empty, without its LF or CRLF. In a text without any LF, CR ends a line.
+// splitLines yields every line that is not empty.
 func splitLines(text []byte, _ bool, record func([]byte) error) error {
-	end := []byte("\n")
-	if !bytes.Contains(text, end) {
-		end = []byte("\r")
-	}
-	for line := range bytes.SplitSeq(text, end) {
-		line = bytes.TrimSuffix(line, []byte("\r"))
-		if len(line) == 0 {
-			continue
+	var splitter charset.LineSplitter
+	for {
+		n, line, err := splitter.Split(text, true)
+		if line == nil {
+			return err
 		}
 		if err := record(line); err != nil {
 			return err
 		}
+		text = text[n:]
 	}
-	return nil
 }
 
 // splitJSON reads a sequence of JSON values. It yields the elements of those that are arrays, and the others
