@@ -40,6 +40,8 @@ var attributeHeaders = map[string]string{
 // propertyPrefix precedes the name of a property in the query. A header would lose the name's case.
 const propertyPrefix = "property."
 
+const knownParameters = "known are id, key, tag, ordering_key, delay, split, and in the query property.NAME"
+
 func formatOf(r *http.Request) (f format, err error) {
 	values, err := parametersOf(r)
 	if err != nil {
@@ -79,18 +81,16 @@ func formatOf(r *http.Request) (f format, err error) {
 }
 
 // parametersOf returns the query, in which headers have replaced the parameters of the same meaning.
-// It rejects unknown names and conflicting values: a misspelt ordering key would silently change the order.
+// It rejects misspelt names and conflicting values: a misspelt ordering key would silently change the order.
 func parametersOf(r *http.Request) (url.Values, error) {
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	}
-	var unknown []string
-	for name := range values {
-		if attributeHeaders[name] == "" && !strings.HasPrefix(name, propertyPrefix) {
-			unknown = append(unknown, fmt.Sprintf("query parameter %.64q", name))
-		}
+	if err := adoptParameters(values); err != nil {
+		return nil, err
 	}
+	var unknown []string
 	for header, given := range r.Header {
 		if !strings.HasPrefix(header, "X-Sluice-") {
 			continue
@@ -102,7 +102,7 @@ func parametersOf(r *http.Request) (url.Values, error) {
 		}
 	}
 	if len(unknown) > 0 {
-		return nil, errors.New(slices.Min(unknown) + ": known are id, key, tag, ordering_key, delay, split, and in the query property.NAME")
+		return nil, errors.New(slices.Min(unknown) + ": " + knownParameters)
 	}
 	for name, given := range values {
 		if name != "key" && slices.Min(given) != slices.Max(given) {

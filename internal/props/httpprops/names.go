@@ -31,8 +31,8 @@ func isEndToEnd(header string) bool {
 	return !connectionHeader.MatchString(name) && !routingHeader.MatchString(name) && !ownHeader.MatchString(name)
 }
 
-// isCredential judges a header or a parameter by its name, since each service has its own.
-func isCredential(name string) bool {
+// IsCredential judges a header or a parameter by its name, since each service has its own.
+func IsCredential(name string) bool {
 	name = fold(name)
 	return credential.MatchString(name) && !dataKey.MatchString(name)
 }

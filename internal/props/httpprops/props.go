@@ -47,9 +47,9 @@ func NewRequest(method, path, query string, header http.Header) (*Request, error
 		return nil, fmt.Errorf("cannot relay the path %.80q, which could lead out of the upstream's url", path)
 	}
 	r := &Request{Method: method, Path: path, Query: unsafeInQuery.ReplaceAllStringFunc(query, url.QueryEscape), Header: http.Header{}}
-	r.dropParameters(isCredential)
+	r.dropParameters(IsCredential)
 	for name, values := range header {
-		if !isEndToEnd(name) || isCredential(name) || httpguts.HeaderValuesContainsToken(header["Connection"], name) {
+		if !isEndToEnd(name) || IsCredential(name) || httpguts.HeaderValuesContainsToken(header["Connection"], name) {
 			continue
 		}
 		for _, value := range values {
