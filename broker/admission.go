@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/broker/topics"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
@@ -220,7 +221,7 @@ func (a *admission) identify(props []byte) []byte {
 }
 
 func tooLarge(size, limit int) error {
-	return protocol.Errorf(protocol.MessageIllegal, "the message body of %d bytes is over the limit of %d", size, limit)
+	return health.OverLimit("max_message", illegal("the message body of %d bytes is over the limit of %d", size, limit))
 }
 
 // storeError gives a failed append the code that tells a client what to do

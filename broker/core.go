@@ -199,6 +199,7 @@ func (c *core) open(o *Options, table remoting.Table) (err error) {
 		Guard: c.access.Guard(denied), SecondGuard: o.Guard,
 		Network: o.Network, Budget: o.Budget, Farewell: o.Farewell, MaxConns: maxConns, Logger: o.Logger,
 		OnRejected: newDropReporter(o, c.topics).rejected,
+		OnFull:     o.OnFull,
 		OnClose:    func(conn *remoting.Conn) { c.clients.ConnClosed(conn) },
 	}, table)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -97,7 +98,8 @@ func checkForwardable(m *message.Message, t *traits) error {
 		size += max(len(bytes.ToValidUTF8(m.Properties, []byte(replacement)))-len(m.Properties), 0)
 	}
 	if size > limit {
-		return illegal("properties of %d bytes are over the limit of %d, which leaves space for those that forwarding adds", size, limit)
+		return health.OverLimit("properties",
+			illegal("properties of %d bytes are over the limit of %d, which leaves space for those that forwarding adds", size, limit))
 	}
 	return nil
 }

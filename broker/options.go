@@ -108,6 +108,8 @@ type Options struct {
 	OnDropped func(DroppedSend)
 	// OnDenied (may be nil) is called for each request that Access rejects. It must not block.
 	OnDenied func()
+	// OnFull is remoting.ServerOptions.OnFull.
+	OnFull func()
 	// UpdateTopics (may be nil) handles an operator's request to create or change topics. It calls
 	// apply, which checks the settings and saves them.
 	UpdateTopics func(configs []protocol.TopicConfig, apply func() error) error

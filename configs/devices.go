@@ -25,13 +25,13 @@ type MQTTDoor struct {
 	Routes []MQTTRoute `koanf:"topic_map" default:"[{filter: '#', topic: mqtt}]" reload:"live" explicit:"to use the default mapping, write it out"`
 	// Local topics that are published to MQTT subscribers.
 	Feeds []MQTTFeed `koanf:"feeds"`
-	// Largest PUBLISH packet.
+	// Largest PUBLISH packet. It also applies to SUBSCRIBE and UNSUBSCRIBE, which may always have 72 KiB.
 	MaxPacket Size `koanf:"max_packet" default:"1MiB"`
 	// Limit on connections, and on stored sessions of disconnected clients. Beyond it, the session that has been
 	// disconnected longest is deleted.
 	MaxConnections int64 `koanf:"max_connections" default:"1024"`
-	// Total size of retained messages.
-	MaxRetained Size `koanf:"max_retained" default:"8MiB"`
+	// Total size of retained messages. 0 means 16 MiB, or half of `max_queued` if that is less.
+	MaxRetained Size `koanf:"max_retained" default:"0"`
 	// Total size of messages queued for subscribers. At least twice `max_packet` and twice `max_retained`.
 	MaxQueued Size `koanf:"max_queued" default:"32MiB"`
 	// The longest time that the session of a disconnected client is kept. 0 means as long as the client asks, which
@@ -186,7 +186,9 @@ func (k *checker) mqttDoor(key string, doors *Doors) {
 	}
 	inRange(k, key+".max_packet", d.MaxPacket, 1<<10, MaxMessageSize)
 	inRange(k, key+".max_connections", d.MaxConnections, 1, 1<<20)
-	inRange(k, key+".max_retained", d.MaxRetained, 1<<10, 256<<20)
+	if d.MaxRetained != 0 {
+		inRange(k, key+".max_retained", d.MaxRetained, 1<<10, 256<<20)
+	}
 	inRange(k, key+".max_queued", d.MaxQueued, 2*max(d.MaxPacket, d.MaxRetained), 1<<30) // one subscriber has half of it
 	if d.SessionExpiry != 0 {
 		inRange(k, key+".session_expiry", d.SessionExpiry, Duration(time.Second), Duration(87600*time.Hour))

@@ -67,6 +67,8 @@ type ServerOptions struct {
 	// OnRejected (may be nil) is called for each request that the server or a Guard rejects, also a
 	// one-way request. It must not wait; req is valid during the call only.
 	OnRejected func(req *protocol.Command, code protocol.ResponseCode)
+	// OnFull (may be nil) is called for each connection that is closed for lack of space. It must not wait.
+	OnFull func()
 	// OnClose is called once for every connection, after all its handlers, streams
 	// and goroutines have ended.
 	OnClose func(*Conn)
@@ -224,6 +226,9 @@ func (s *Server) admit(nc net.Conn, loggedIn bool) *Conn {
 		full = false
 	}
 	if full || !s.live.enter() {
+		if full && s.o.OnFull != nil {
+			s.o.OnFull()
+		}
 		if full {
 			s.ep.warn.Warn("refused a connection: the limit of connections is reached",
 				"remote", nc.RemoteAddr(), "max_conns", s.o.MaxConns, "descriptor_limit", fdlimit.Limit())

@@ -301,13 +301,17 @@ func TestGoIsBounded(t *testing.T) {
 
 func TestConnectionsBeyondTheLimitAreClosed(t *testing.T) {
 	var log logBook
-	s := start(t, ServerOptions{MaxConns: 1, Logger: log.logger()}, Table{codeEcho: {Handler: echo}})
+	var full atomic.Int32
+	s := start(t, ServerOptions{MaxConns: 1, Logger: log.logger(), OnFull: func() { full.Add(1) }}, Table{codeEcho: {Handler: echo}})
 	first := dialPeer(t, s)
 	first.send(request(codeEcho, 1, "a"))
 	first.next()
 	dialPeer(t, s).wantClosed()
 	first.send(request(codeEcho, 2, "b"))
 	first.next()
+	if full.Load() != 1 {
+		t.Errorf("OnFull was called %d times", full.Load())
+	}
 	if !strings.Contains(log.text(), "max_conns=1") {
 		t.Errorf("log does not say why:\n%s", log.text())
 	}

@@ -118,6 +118,11 @@ func (s *Sidecar) openIngest(o Options, sp *spool.Spool, queues *queueCounts) (e
 // countDenial counts a request to the RocketMQ input that the engine has denied.
 func (s *Sidecar) countDenial() { s.ingest.Door(rocketName).CountDenial() }
 
+// reportFull reports a connection for which the RocketMQ input has no space.
+func (s *Sidecar) reportFull() {
+	s.ingest.Door(rocketName).Exceeded("connections or file descriptors", "", "a new connection was closed")
+}
+
 // guard puts a connection of the engine under the settings of its door.
 func (s *Sidecar) guard(c *remoting.Conn) remoting.Guard {
 	if _, local := c.Socket().(*localConn); local {

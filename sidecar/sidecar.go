@@ -188,7 +188,7 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 		Advertise: o.RocketMQ.Advertise, TLS: o.RocketMQ.TLS, TLSOnly: o.RocketMQ.TLSOnly, OtherHosts: o.RocketMQ.OtherHosts,
 		Cluster: o.Cluster, Name: o.Name, FS: o.FS,
 		Dir: o.Dir, AutoCreateTopics: true, DefaultQueues: o.DefaultQueues, MaxMessageBytes: o.MaxMessage, Deduplicate: o.Deduplicate,
-		Screen: s.engineScreen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, TraceTopic: true, UpdateTopics: s.topics.update,
+		Screen: s.engineScreen(), OnDropped: s.droppedOneWay, OnDenied: s.countDenial, OnFull: s.reportFull, TraceTopic: true, UpdateTopics: s.topics.update,
 		AutoQueues: queues.forTopic, RequestQueue: s.topics.requestQueue, Access: o.Access, Budget: o.Budget, Logger: o.Logger, Routes: door.routes(),
 		ForwardDelayed: true, UpstreamDelays: s.upstreamDelays, DelayLevels: o.DelayLevels, Replication: o.Replication.ofEngine(),
 		Withholds: s.withholds, Expired: s.expired, Observer: s.commands, RelayReply: s.relayReply, ReadElsewhere: s.isReadElsewhere,

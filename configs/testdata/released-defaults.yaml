@@ -76,7 +76,7 @@ sidecar:
       feeds: []
       max_packet: 1MiB
       max_connections: 1024
-      max_retained: 8MiB
+      max_retained: 0 # was 8MiB; see CHANGELOG.md
       max_queued: 32MiB
       session_expiry: 0s # was 72h; see CHANGELOG.md
       limits: {messages: 0, bytes: 0, client_messages: 0, client_bytes: 0}

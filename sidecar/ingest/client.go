@@ -186,3 +186,11 @@ func (d *Door) identify(r *rules, c *Client) identity {
 	}
 	return identity{addr: c.Addr.Addr()}
 }
+
+// host returns the client's IP address, or "" if it has none.
+func (c *Client) host() string {
+	if !c.Addr.IsValid() {
+		return ""
+	}
+	return c.Addr.Addr().String()
+}

@@ -167,6 +167,7 @@ func (d *Door) limit(r *rules, c *Client, messages, bytes int64) error {
 	if l != (Limits{}) {
 		if wait := r.meter.take(d.identify(r, c), l, messages, bytes); wait > 0 {
 			d.limited.Add(messages)
+			d.Reached("rates", c.host(), "messages over a rate in its section limits wait, or must be sent again")
 			return &refusal{coded: protocol.Busy("over a rate limit of the %s input; try again in %s", d.name, wait), wait: wait}
 		}
 	}

@@ -65,8 +65,12 @@ func TestRatesOfClientsAndOfTheDoor(t *testing.T) {
 		wantPassing(t, d, Client{Addr: host(1).Addr, User: "made up"}, 0)
 		wantPassing(t, d, host(2), 10)
 		wantPassing(t, d, host(3), 5)
-		if got, want := p.Status()[0], (DoorStatus{Name: "d", Messages: 25, Bytes: 2500, Limited: 4}); got != want {
+		got := p.Status()[0]
+		if want := (DoorStatus{Name: "d", Messages: 25, Bytes: 2500, Limited: 4, producers: got.producers}); got != want {
 			t.Errorf("%+v, want %+v", got, want)
+		}
+		if found := got.Problems(); len(found) != 1 || found[0].Kind != limitReached {
+			t.Errorf("problems %v", found)
 		}
 		p.Apply(Settings{"d": s})
 		time.Sleep(time.Second / 2)

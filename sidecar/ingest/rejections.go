@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,6 +76,7 @@ type rejections struct {
 	active atomic.Bool // there may be streaks
 
 	unlisted unlistedPaths
+	limits   limitEvents
 
 	mu      sync.Mutex
 	streaks []*streak // the oldest first
@@ -85,10 +87,14 @@ type rejections struct {
 // Unless the input has rejected something recently, a success costs one atomic load and no call of describe.
 func (d *Door) Record(err error, describe func() Attempt) {
 	r, rejected := d.rejections, Permanent(err) && !errors.Is(err, health.ErrReported)
-	if !rejected && !r.active.Load() {
+	limit := health.LimitOf(err)
+	if !rejected && limit == "" && !r.active.Load() {
 		return
 	}
 	a := describe()
+	if limit != "" && !a.Oversized { // that has its own report
+		d.Exceeded(limit, strings.TrimSpace(a.Name+" "+a.Client.host()), protocol.AsError(err).Remark)
+	}
 	key, name := streakKey{a.Client.Addr.Addr(), hash(a.Client.User + a.Client.Password), hash(a.Target), hash(a.Form), a.Oversized}, hash(a.Name)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -168,10 +174,11 @@ func (d *Door) reportLocked(s *streak) bool {
 	return true
 }
 
-// rejectedProducers returns a problem for each producer that is always rejected and for each unlisted path, or nil.
+// rejectedProducers returns a problem for each producer that is always rejected, each unlisted path and each
+// limit that was reached, or nil.
 func (d *Door) rejectedProducers() (found *health.List) {
-	if unlisted := d.unlistedProblems(); len(unlisted) > 0 {
-		found = &unlisted
+	if others := append(d.unlistedProblems(), d.LimitProblems()...); len(others) > 0 {
+		found = &others
 	}
 	d.rejections.mu.Lock()
 	defer d.rejections.mu.Unlock()

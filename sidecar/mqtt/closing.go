@@ -143,7 +143,10 @@ func (c *connection) reportEnd(err error) {
 	}
 	switch r.code {
 	case codeMalformed, codeProtocolError, codeTooLarge, codeBadAlias: // the reader's errors; account has recorded those of messages
-		c.door.record(ingest.Attempt{Client: c.client, Name: c.session.id}, r)
+		c.door.record(ingest.Attempt{Client: c.client, Name: c.session.id}, err)
+	}
+	if r == errMemoryWanted || errors.Is(err, membudget.ErrEvicted) {
+		c.door.o.Ingest.Exceeded("memory", c.session.id, "a connection was closed, because others waited for its memory")
 	}
 	attributes := []any{"client", c.session.id, "from", c.conn.RemoteAddr(), "err", err}
 	switch {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 	packets3 "github.com/eclipse/paho.mqtt.golang/packets"
+
+	"github.com/sluicemq/sluice/internal/observe/health"
 )
 
 // The Paho codecs allocate whatever a packet declares, so they only get packets that are complete
@@ -208,13 +210,17 @@ func decodePublish(v version, h header, body []byte) (r publishRequest, err erro
 	case len(list) == 1:
 		return r, nil
 	case len(list) > maxControlPacket:
-		return r, reasonf(codeTooLarge, "properties of %d bytes exceed the limit of %d", len(list), maxControlPacket)
+		return r, longProperties(list)
 	}
 	r.properties = new(packets.Properties)
 	if err := r.properties.Unpack(bytes.NewBuffer(list), packets.PUBLISH); err != nil {
 		return r, malformed(h.kind, err)
 	}
 	return r, nil
+}
+
+func longProperties(list []byte) error {
+	return health.OverLimit("properties", reasonf(codeTooLarge, "properties of %d bytes exceed the limit of %d", len(list), maxControlPacket))
 }
 
 // decodeID returns the packet id at the start of b.
@@ -232,12 +238,19 @@ func checkFilters(v version, kind byte, body []byte) error {
 	}
 	filters := body[2:]
 	if v == mqtt5 {
-		_, filters, _ = cutProperties(filters)
+		var list []byte
+		list, filters, _ = cutProperties(filters)
+		if len(list) > maxControlPacket {
+			return longProperties(list)
+		}
 	}
 	if len(filters) == 0 {
 		return malformed(kind, "no topic filter")
 	}
-	for len(filters) > 0 {
+	for n := 0; len(filters) > 0; n++ {
+		if n == maxSubscriptions { // short filters take much more memory than text
+			return health.OverLimit("subscriptions", reasonf(codeTooLarge, "a packet has more than %d topic filters", maxSubscriptions))
+		}
 		filter, rest, ok := cutString(filters)
 		if !ok || !wellFormed(string(filter)) {
 			return malformed(kind, "a topic filter is truncated or not valid UTF-8")

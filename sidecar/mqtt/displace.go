@@ -15,6 +15,7 @@ const staleAfter = 72 * time.Hour
 func (d *Door) displace(s *session, why string) {
 	d.warnOf("ending the MQTT session of an absent client", why, "client", s.id)
 	d.drops.report(sessionsLost, ingest.Skip{Source: s.id})
+	d.o.Ingest.Exceeded("sessions", s.id, "the session of an absent client has ended, because "+why)
 	d.dropQueue(s, why)
 	d.empty(s)
 	d.free(s)

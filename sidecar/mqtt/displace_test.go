@@ -235,6 +235,7 @@ func TestSessionThatGivesWayPublishesItsWill(t *testing.T) {
 	bubble(t, func(_ *testing.T, s *site) {
 		s.faultyDisk()
 		s.o.MaxQueued = 20 * overhead
+		s.o.MaxRetained = 20 * overhead
 		displaced := s.watchDisplaced()
 		s.subscribeAndLeave("old", "old", withWill("alarm/old", "gone", math.MaxUint32))
 		s.publishUnits("old", 10)

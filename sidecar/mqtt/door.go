@@ -28,7 +28,7 @@ type Options struct {
 	TLS            *tls.Config   // nil: plain; else TLS only
 	MaxPacket      int           // bytes; default 1 MiB
 	MaxConnections int           // and as many sessions of absent clients; default 1024
-	MaxRetained    int           // bytes of all retained messages; default 8 MiB
+	MaxRetained    int           // bytes of all retained messages; default 16 MiB, or half of MaxQueued if that is less
 	MaxQueued      int           // bytes that wait for all subscribers; default 32 MiB
 	SessionExpiry  time.Duration // the longest that an absent client's session is kept; default no limit
 	Feeds          []Feed
@@ -78,6 +78,7 @@ type Ingest interface {
 	MayRead(c ingest.Client, topic string) error
 	PutPrefix(ctx context.Context, c ingest.Client, topic string, messages []ingest.Message) (int, []ingest.Stored, error)
 	Record(err error, describe func() ingest.Attempt)
+	Exceeded(limit, client, effect string)
 }
 
 // AbsentRights checks the rights of a user whose password is not at hand; *ingest.Door is one.
@@ -94,7 +95,8 @@ type Topics interface {
 
 func (o *Options) setDefaults() {
 	o.MaxPacket, o.MaxConnections = cmp.Or(o.MaxPacket, 1<<20), cmp.Or(o.MaxConnections, 1024)
-	o.MaxRetained, o.MaxQueued = cmp.Or(o.MaxRetained, 8<<20), cmp.Or(o.MaxQueued, 32<<20)
+	o.MaxQueued = cmp.Or(o.MaxQueued, 32<<20)
+	o.MaxRetained = cmp.Or(o.MaxRetained, min(16<<20, o.MaxQueued/2)) // a new subscriber's queue must hold them all
 	if o.Budget == nil {
 		o.Budget = membudget.New(membudget.Default)
 	}

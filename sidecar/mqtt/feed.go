@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -163,6 +164,9 @@ func (d *Door) feed(f Feed, m *message.Message, next ingest.Position) {
 // publicationOf returns a stored message as subscribers get it. ok is false if it is too large, or has no MQTT topic.
 func (d *Door) publicationOf(f Feed, m *message.Message, bridged bool) (p publication, ok bool) {
 	body, err := message.Decompress(m.SysFlag, m.Body, d.o.MaxPacket)
+	if len(body) > d.o.MaxPacket || errors.Is(err, message.ErrBodyTooLong) {
+		d.o.Ingest.Exceeded("max_packet", "", "subscribers have missed a message of the local topic "+f.Topic)
+	}
 	p = publication{Topic: f.Topic, Payload: body, QoS: 1}
 	p.takeStored(m.Properties)
 	_, p.Fed = message.Property(m.Properties, expiry.PropertyFrom)

@@ -18,6 +18,7 @@ import (
 	"github.com/sluicemq/sluice/internal/net/fdlimit"
 	"github.com/sluicemq/sluice/internal/net/prelogin"
 	"github.com/sluicemq/sluice/internal/net/throttle"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -39,7 +40,8 @@ var (
 func (d *Door) accept(socket net.Conn) {
 	c := newConnection(d, socket)
 	if !fdlimit.AdmitsClient(socket) || !d.connections.add(c, d.o.MaxConnections) {
-		c.logRejection("max_connections", "", fmt.Errorf("%d connections are open, or the limit of %d file descriptors is near", d.o.MaxConnections, fdlimit.Limit()))
+		err := fmt.Errorf("%d connections are open, or the limit of %d file descriptors is near", d.o.MaxConnections, fdlimit.Limit())
+		c.logRejection("max_connections", "", health.OverLimit("max_connections", err))
 		_ = socket.Close()
 		return
 	}
@@ -80,7 +82,7 @@ func (c *connection) handshake(in *input) error {
 	if err != nil {
 		why, _ := reasonFor(err)
 		_ = c.write(c.connack(why.code, false, c.explain(why)))
-		return rejectedClient{r.ClientID, why}
+		return health.OverLimit(health.LimitOf(err), rejectedClient{r.ClientID, why})
 	}
 	return nil
 }
@@ -126,8 +128,10 @@ func (d *Door) grantedExpiry(seconds uint32) time.Duration {
 func (c *connection) admit(r *connectRequest) error {
 	o := &c.door.o
 	switch {
-	case len(r.ClientID) > maxClientID || !mqttprops.Plain(r.ClientID):
-		return reasonf(codeBadClientID, "the client id has control characters, noncharacters or more than %d bytes", maxClientID)
+	case len(r.ClientID) > maxClientID:
+		return health.OverLimit("client ids", reasonf(codeBadClientID, "the client id has more than %d bytes", maxClientID))
+	case !mqttprops.Plain(r.ClientID):
+		return reason{codeBadClientID, "the client id has control characters or noncharacters"}
 	case r.ClientID == "" && !r.CleanStart && c.version != mqtt5:
 		return reason{codeBadClientID, "a persistent session needs a client id"}
 	case r.Properties.AuthMethod != "":
@@ -151,7 +155,7 @@ func (c *connection) admit(r *connectRequest) error {
 		var err error
 		if c.will, err = c.door.newWill(r, c.client); err != nil {
 			why, _ := reasonFor(err)
-			return reasonf(why.code, "will for %q: %s", clip(r.WillTopic), why.text)
+			return health.OverLimit(health.LimitOf(err), reasonf(why.code, "will for %q: %s", clip(r.WillTopic), why.text))
 		}
 	}
 	return nil

@@ -56,6 +56,7 @@ func (c *connection) send(responses []byte, after *upstreamWait) error {
 	case <-c.storing.Done():
 		return errNotForwarded
 	case <-time.After(packetTimeout):
+		c.door.record(ingest.Attempt{Client: c.client, Name: c.session.id}, errReceiveMaximum)
 		return errReceiveMaximum
 	}
 	h.mu.Lock()

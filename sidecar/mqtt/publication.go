@@ -10,6 +10,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/internal/props/origin"
@@ -53,7 +54,7 @@ type userProperty struct {
 // describe copies the properties of a packet, or says why they are unacceptable.
 func (p *publication) describe(props *packets.Properties) error {
 	if len(props.User) > mostUserProperties {
-		return reasonf(codeUnacceptable, "more than %d user properties", mostUserProperties)
+		return health.OverLimit("properties", reasonf(codeUnacceptable, "more than %d user properties", mostUserProperties))
 	}
 	p.setProperties(props)
 	illFormed := slices.ContainsFunc(p.User, func(u userProperty) bool { return !wellFormed(u.Key) || !wellFormed(u.Val) })

@@ -4,11 +4,12 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 )
 
 const (
-	maxControlPacket = 72 << 10 // bytes of a packet other than PUBLISH; the largest will fits
+	maxControlPacket = 72 << 10 // bytes of a packet without a message or filters; the largest will fits
 	maxAliases       = 32       // topic aliases of a connection
 )
 
@@ -53,8 +54,12 @@ func (c *connection) readPacket(in *input) error {
 
 // readControl reads the body of a packet other than PUBLISH. The caller releases the lease, also after an error.
 func (c *connection) readControl(in *input, h header) (body []byte, lease membudget.Lease, err error) {
-	if h.length > maxControlPacket {
-		return nil, lease, reasonf(codeTooLarge, "a packet of type %d has %d bytes, and the limit is %d", h.kind, h.length, maxControlPacket)
+	name, limit := "control packets", maxControlPacket
+	if c.session != nil && (h.kind == packets.SUBSCRIBE || h.kind == packets.UNSUBSCRIBE) { // clients put all their filters into one
+		name, limit = "max_packet", max(limit, c.door.o.MaxPacket)
+	}
+	if h.length > limit {
+		return nil, lease, health.OverLimit(name, reasonf(codeTooLarge, "a packet of type %d has %d bytes, and the limit is %d", h.kind, h.length, limit))
 	}
 	if h.length > smallPacket {
 		if lease, err = c.leaseInput(2 * h.length); err != nil {
@@ -81,7 +86,7 @@ func (c *connection) readPublish(in *input, h header) error {
 		if !h.atMostOnce() {
 			c.door.rejectedMessages.Add(1)
 		}
-		return reasonf(codeTooLarge, "a PUBLISH of %d bytes exceeds max_packet (%d)", h.length, c.door.o.MaxPacket)
+		return health.OverLimit("max_packet", reasonf(codeTooLarge, "a PUBLISH of %d bytes exceeds max_packet (%d)", h.length, c.door.o.MaxPacket))
 	}
 	return c.inbox.add(c.reading, h.length, func(lease membudget.Lease) (a arrival, err error) {
 		body, err := c.readBody(in, h.length, lease)
@@ -113,9 +118,9 @@ func (c *connection) resolveAlias(alias *uint16, name string) (string, error) {
 	switch {
 	case alias == nil:
 	case *alias == 0 || *alias > maxAliases:
-		return "", reasonf(codeBadAlias, "topic alias %d is not between 1 and %d", *alias, maxAliases)
+		return "", health.OverLimit("topic aliases", reasonf(codeBadAlias, "topic alias %d is not between 1 and %d", *alias, maxAliases))
 	case len(name) > mostName:
-		return "", errBadTopicName
+		return "", errLongTopic
 	case name != "":
 		if c.aliases == nil {
 			c.aliases = map[uint16]string{}

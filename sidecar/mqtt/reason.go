@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -52,10 +53,11 @@ var (
 	errShuttingDown   = reason{codeShuttingDown, "the server is shutting down"}
 	errTakenOver      = reason{codeTakenOver, "another connection uses the same client id"}
 	errKeepAlive      = reason{codeKeepAliveTimeout, "no packet within 1.5 times the keep-alive"}
-	errReceiveMaximum = reason{codeReceiveMaximum, "too many unacknowledged messages"}
+	errReceiveMaximum = health.OverLimit("unacknowledged messages", reason{codeReceiveMaximum, "too many unacknowledged messages"})
 	errNoRoute        = reason{codeBadTopicName, "no mapping of the MQTT input matches the topic"}
-	errBadTopicName   = reason{codeBadTopicName, "the topic is empty, too long or too deep, or has a wildcard, control character or noncharacter"}
-	errRetainedFull   = reason{codeQuotaExceeded, "retained messages are at max_retained"}
+	errBadTopicName   = reason{codeBadTopicName, "the topic is empty, or has a wildcard, control character or noncharacter"}
+	errRetainedFull   = health.OverLimit("max_retained", reason{codeQuotaExceeded, "retained messages are at max_retained"})
+	errLongTopic      = health.OverLimit("topics and filters", reasonf(codeBadTopicName, "the topic has more than %d bytes or %d levels", mostName, mostLevels))
 
 	// errDisconnected ends a connection whose client has sent DISCONNECT.
 	errDisconnected = errors.New("the client disconnected")
@@ -73,7 +75,7 @@ func temporary(err error) bool {
 // record passes an outcome to Ingest.Record.
 func (d *Door) record(a ingest.Attempt, err error) {
 	if r, ok := errors.AsType[reason](err); ok && r.code != codeBusy && r.code != codeUnavailable && r.code != codeShuttingDown {
-		err = protocol.Errorf(protocol.InvalidParameter, "%v", err)
+		err = health.OverLimit(health.LimitOf(err), protocol.Errorf(protocol.InvalidParameter, "%v", err))
 	}
 	d.o.Ingest.Record(err, func() ingest.Attempt { return a })
 }

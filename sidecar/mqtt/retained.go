@@ -193,7 +193,8 @@ func (r *retained) pressing() bool {
 func (d *Door) retainIfRoom(p *publication, client string) {
 	if _, ok := d.retained.fits(p, 0); !ok {
 		d.drops.add(notRetained, p, client)
-		d.warn(errRetainedFull.text, "topic", p.Name)
+		d.o.Ingest.Exceeded("max_retained", client, "a message was not retained, so later subscribers miss it")
+		d.warn(errRetainedFull.Error(), "topic", p.Name)
 		p = &publication{Name: p.Name}
 	}
 	d.retained.set(p, client)

@@ -39,6 +39,9 @@ func (r Route) Covers(filter string) bool {
 // route sets the local topic of a message from a client. It leaves it empty if no route matches the
 // state message of that client as a mosquitto bridge, which cannot connect unless that is accepted.
 func (d *Door) route(p *publication, client string) error {
+	if tooLong(p.Name) {
+		return errLongTopic
+	}
 	if !validName(p.Name) {
 		return errBadTopicName
 	}
@@ -73,5 +76,7 @@ func validName(name string) bool { return withinBounds(name) && !hasWildcard(nam
 func hasWildcard(topic string) bool { return strings.ContainsAny(topic, "+#") }
 
 func withinBounds(name string) bool {
-	return name != "" && len(name) <= mostName && strings.Count(name, "/") < mostLevels && mqttprops.Plain(name)
+	return name != "" && !tooLong(name) && mqttprops.Plain(name)
 }
+
+func tooLong(name string) bool { return len(name) > mostName || strings.Count(name, "/") >= mostLevels }

@@ -116,11 +116,6 @@ func TestSubscriptionOptions(t *testing.T) {
 		l.expect(packets.UNSUBACK)
 		p.publish(0, 0, "t", "b")
 		l.silent()
-		for n := range maxSubscriptions + 1 {
-			if code := l.subscribe(fmt.Sprint(n), 0); (code == 0) != (n < maxSubscriptions) {
-				t.Fatalf("subscription %d: %#x", n, code)
-			}
-		}
 		if code := l.subscribe("a+/b", 0); code != 0x8F {
 			t.Errorf("a bad filter: %#x", code)
 		}

@@ -4,7 +4,8 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 )
 
-const maxSubscriptions = 512 // of one session
+// maxSubscriptions bounds one session. Ordinary filters then take a little over half of maxTreeBytes.
+const maxSubscriptions = 20_000
 
 func (c *connection) handleSubscribe(body []byte) error {
 	r, err := decodeSubscribe(c.version, body)
@@ -21,6 +22,9 @@ func (c *connection) handleSubscribe(body []byte) error {
 		}
 		if failure := c.subscribe(options, uint32(valueOf(r.Properties.SubscriptionIdentifier))); failure.code != codeSuccess {
 			codes[i] = byte(failure.code)
+			if failure.code == codeQuotaExceeded || tooLong(options.Topic) {
+				c.door.o.Ingest.Exceeded("subscriptions", c.session.id, "a subscription was rejected: "+failure.text)
+			}
 			c.door.warn("MQTT subscription rejected", "client", c.session.id, "filter", clip(options.Topic), "err", failure)
 		}
 	}
@@ -37,7 +41,7 @@ func (c *connection) subscribe(options packets.SubOptions, id uint32) reason {
 	isNew := s.subscriptions[options.Topic] == nil
 	switch _, valid := topicFilter(options.Topic); {
 	case !valid:
-		return reason{codeBadFilter, "invalid topic filter"}
+		return reason{codeBadFilter, "the topic filter is invalid, too long or too deep"}
 	case isNew && len(s.subscriptions) >= maxSubscriptions:
 		return reason{codeQuotaExceeded, "the session has too many subscriptions"}
 	case isNew && !d.makeSpace(d.tree.full, (*session).hasSubscriptions, "there are too many subscriptions"):

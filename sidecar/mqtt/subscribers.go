@@ -56,6 +56,7 @@ func (d *Door) offer(s *session, m delivery) (saved bool) {
 	}
 	if full {
 		d.drops.add(notDelivered, m.publication, s.id)
+		d.o.Ingest.Exceeded("max_queued", s.id, "a subscriber has missed a message")
 		d.warn("MQTT subscriber has used its part of max_queued; dropping messages for it", "client", s.id)
 	}
 	return saved
@@ -71,6 +72,7 @@ func (d *Door) offerToGroup(g *group, p *publication) (saved bool) {
 	}
 	if full {
 		d.drops.add(notDelivered, p, g.filter)
+		d.o.Ingest.Exceeded("max_queued", g.filter, "a shared subscription has missed a message")
 		d.warn("MQTT shared subscription has used its part of max_queued; dropping messages for it", "filter", g.filter)
 	}
 	return saved

@@ -119,6 +119,7 @@ func TestDatagramsBeyondTheBufferAreDroppedAndCounted(t *testing.T) {
 		ingesttest.Await(t, "15 drops", func() bool { return d.Figures().Dropped["buffer-full"] == 15 })
 		release()
 		ingesttest.Await(t, "the other 5", func() bool { return len(e.Stored()) == 5 })
+		ingesttest.ExpectLimits(t, d.o.Ingest, "buffer_bytes")
 	}
 }
 

@@ -52,6 +52,7 @@ func (d *Door) watchKernelDrops(conn net.PacketConn) (stop func()) {
 	report := func() {
 		if total := uint32(kernelDrops(conn)); total != reported && total != 0 {
 			d.o.Ingest.Skipped(ingest.Skip{Topic: d.o.Topic, Cause: causeKernel, Messages: int64(total - reported)})
+			d.o.Ingest.Exceeded("net.core.rmem_max", "", "the kernel has dropped datagrams")
 			reported = total
 		}
 	}

@@ -67,6 +67,7 @@ func TestLostLinesOfAStreamGetGapRecords(t *testing.T) {
 			synctest.Wait()
 		}
 		time.Sleep(2 * slotWait)
+		ingesttest.ExpectLimits(t, d.o.Ingest, "max_connections", "max_message")
 		if stop(); !maps.Equal(gaps.lines, map[string]int64{causeCut: 1, causeRejected: 2, causeStopped: 3, causeConnections: 0}) {
 			t.Errorf("gaps %v", gaps.lines)
 		}

@@ -19,12 +19,14 @@ func (d *Door) take(ctx context.Context, from netip.Addr, text []byte, cut, wait
 	added, first := d.buffer.add(from, line{text, time.Now().UnixMilli(), cut}, wait)
 	if !added {
 		d.skipped(from, causeBufferFull, 1, len(text))
+		d.o.Ingest.Exceeded("buffer_bytes or buffer_messages", from.String(), "a line was dropped")
 		d.warn("syslog buffer is full: datagrams are dropped", "from", from, "dropped", d.overflowed.Add(1))
 		return
 	}
 	if cut {
 		d.cut.Add(1)
 		d.skipped(from, causeCut, 1, 0)
+		d.o.Ingest.Exceeded("max_message, or the time for a line", from.String(), "a line was stored without its end")
 	}
 	if first {
 		d.storers.Go(func() { d.drain(ctx, from) })

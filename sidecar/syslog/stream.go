@@ -51,6 +51,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 			continue
 		}
 		d.turnedAway.Add(1)
+		d.o.Ingest.Exceeded("max_connections or file descriptors", sockets.AddrPort(from).Addr().String(), "a new connection was closed")
 		d.skipped(sockets.AddrPort(from).Addr(), causeConnections, 0, 0)
 		d.warn("syslog input is at max_connections", "from", from, "descriptor_limit", fdlimit.Limit())
 	}

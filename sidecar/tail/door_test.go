@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sluicemq/sluice/sidecar/ingest/ingesttest"
 )
 
 // eachRotation runs a test for both ways to rotate, with patterns that do and do not name rotated files.
@@ -142,6 +144,7 @@ func TestLongLinesComeInPiecesAndPartialOnesWait(t *testing.T) {
 	for _, m := range h.expect("12345678", "1234567", "äbcdefg", "hi", "half") {
 		got += property(m, "TAIL_OFFSET") + property(m, "TAIL_CONTINUED") + " "
 	}
+	ingesttest.ExpectLimits(t, h.o.Ingest, "max_line")
 	if got != "2 13true 20true 28 31 " {
 		t.Errorf("offsets and marks: %s", got)
 	}

@@ -54,6 +54,9 @@ func (d *Door) openVerified(f *file) error {
 	if err := d.handles.acquire(f); err != nil {
 		return err
 	}
+	if f.surplus {
+		d.o.Ingest.Reached("max_files or file descriptors", "", "further files are opened for each read")
+	}
 	s, err := statusOfOpen(f.handle)
 	if err != nil {
 		return err

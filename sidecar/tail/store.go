@@ -33,6 +33,9 @@ func (b *batch) store(ctx context.Context, in *ingest.Door, l *logFiles, f *file
 		if cursors[r.stream] == (landing.ID{}) {
 			cursors[r.stream] = f.cursorName(r.stream)
 		}
+		if r.continued {
+			in.Reached("max_line, or the time for a line", l.name, "a line was stored as several messages")
+		}
 		b.add(f, r, f.checkpointAt(r.after, c.data, c.at).mark(cursors[r.stream]))
 	}
 	for stored < len(records) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -124,9 +125,11 @@ func withStatus(status int, text string) error {
 	return &statusError{status, &protocol.Error{Code: protocol.MessageIllegal, Remark: text}}
 }
 
-var errNoLength = withStatus(http.StatusLengthRequired, "the request has no Content-Length; send one, or use chunks with HTTP/1.1")
+var errNoLength = withStatus(http.StatusLengthRequired, "the request has no Content-Length; send one, also for an empty body, or use chunks with HTTP/1.1")
 
-func tooLarge(text string) error { return withStatus(http.StatusRequestEntityTooLarge, text) }
+func tooLarge(text string) error {
+	return health.OverLimit("the size of a request or message", withStatus(http.StatusRequestEntityTooLarge, text))
+}
 
 // unsupported returns the error for a content encoding, media type or charset that cannot be read.
 func unsupported(text string) error { return withStatus(http.StatusUnsupportedMediaType, text) }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol"
 )
@@ -22,8 +23,8 @@ const (
 )
 
 var (
-	errNoMemory = protocol.Busy("other requests have held all memory for too long; send again later")
-	errTooSlow  = protocol.Busy("the request body arrives too slowly, and other requests wait for its memory; send again later")
+	errNoMemory = health.OverLimit("memory", protocol.Busy("other requests have held all memory for too long; send again later"))
+	errTooSlow  = health.OverLimit("memory", protocol.Busy("the request body arrives too slowly, and other requests wait for its memory; send again later"))
 )
 
 // A body is the content of one request, and the memory that the request has leased.

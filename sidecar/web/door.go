@@ -116,6 +116,8 @@ func New(o Options) *Door {
 	d := &Door{o: o, ingest: o.Path.Door(Name), open: context.Background(), warnings: rate.Sometimes{Interval: time.Minute}}
 	d.ingest.Show(d.figures)
 	d.conns.Limit, d.conns.Clients = fdlimit.Share(httpguard.MaxConnections), true
+	d.conns.OnLimit = func(limit, effect string) { d.ingest.Exceeded(limit, "", effect) }
+	d.conns.OnEvicted = func() { d.ingest.Reached("connections", "", "the longest silent one was closed for a new one") }
 	d.waits = waitTable{limit: d.conns.Limit / 2, byClient: map[string]int{}}
 	d.handle("POST /v1/topics/{topic}/messages", d.aboutTopic(d.postWith(formatOf)))
 	d.handle("GET /v1/topics/{topic}/events", d.aboutTopic(d.getEvents))

@@ -113,11 +113,17 @@ func TestRestOfARejectedBodyIsBounded(t *testing.T) {
 func TestBodyWithoutALengthIsNotTakenForEmpty(t *testing.T) {
 	const old = "POST /v1/topics/t/messages HTTP/1.0\r\n"
 	for request, want := range map[string]int{
-		old + "Content-Length: 1\r\n\r\nx": 200,
-		old + "Content-Length: 0\r\n\r\n":  200,
-		postLine + "\r\n":                  200,
+		old + "Content-Length: 1\r\n\r\nx":           200,
+		old + "Content-Length: 0\r\n\r\n":            200,
+		postLine + "Content-Length: 0\r\n\r\n":       200,
+		postLine + "User-Agent: curl/8.14.1\r\n\r\n": 200,
 
-		old + "\r\nx": 411,
+		old + "\r\nx":      411,
+		postLine + "\r\nx": 411,
+		postLine + "\r\n":  411, // the body may be in a later packet
+		postLine + "User-Agent: curl/8.14.1\r\nContent-Type: text/plain\r\n\r\nx":         411,
+		"PUT /v1/topics/t/relay/_bulk HTTP/1.1\r\nHost: x\r\n\r\nx":                       411,
+		"POST /v1/topics/t/replies/token HTTP/1.1\r\nHost: x\r\n\r\nx":                    411,
 		old + "Connection: keep-alive\r\n\r\n" + strings.Repeat("x", 2*memnet.BufferSize): 411,
 		old + "Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n":                     411,
 		postLine + "Content-Type: text/plain\r\n\r\nx":                                    411,

@@ -216,7 +216,7 @@ func (d *Door) postPosition(w http.ResponseWriter, r *http.Request, c ingest.Cli
 	if err := b.receive(w, r, maxPosition, maxPosition); err != nil {
 		return err
 	}
-	complete, err := d.topics.Commit(r.Context(), c, topic, group, string(bytes.TrimSpace(b.text)))
+	complete, err := d.topics.Commit(detach(r).Context(), c, topic, group, string(bytes.TrimSpace(b.text)))
 	switch {
 	case err != nil:
 	case complete:

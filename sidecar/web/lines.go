@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
 
@@ -39,7 +40,7 @@ func parseLines(text []byte) ([]ingest.Message, error) {
 			continue
 		}
 		if len(messages) == maxBatchLines {
-			return nil, fmt.Errorf("the batch has more than %d lines", maxBatchLines)
+			return nil, health.OverLimit("batches", fmt.Errorf("the batch has more than %d lines", maxBatchLines))
 		}
 		if err := l.read(line); err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
@@ -127,7 +128,7 @@ func (l *lines) readKeys(s *scanner) error {
 	const maxKeys = 16 << 10 // more cannot fit into the properties of a message
 	readKey := func() error {
 		if len(l.keys) == maxKeys {
-			return fmt.Errorf("there are more than %d", maxKeys)
+			return health.OverLimit("batches", fmt.Errorf("there are more than %d", maxKeys))
 		}
 		key, err := s.optional()
 		l.keys = append(l.keys, key)
@@ -172,7 +173,7 @@ func (l *lines) readProperties(s *scanner) error {
 	}
 	return s.object(func(name []byte) error {
 		if len(l.properties) == maxBatchProperties {
-			return fmt.Errorf("the batch has more than %d", maxBatchProperties)
+			return health.OverLimit("batches", fmt.Errorf("the batch has more than %d", maxBatchProperties))
 		}
 		value, err := s.optional()
 		l.properties = append(l.properties, ingest.Property{Name: string(name), Value: value})

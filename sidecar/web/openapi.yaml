@@ -4,7 +4,7 @@ info:
   version: "1"
   description: >-
     The HTTP input of an edge and the HTTP API of a core. Both serve the same routes, except those with the tag `edge` or `core`.
-    Any host of a core serves any request. Unknown query parameters are rejected. A duration has a unit, as in `500ms`, `30s` or `1d12h`.
+    Any host of a core serves any request. Unknown query parameters are rejected, except where a route says otherwise. A duration has a unit, as in `500ms`, `30s` or `1d12h`.
     Later releases can add fields to responses.
 servers:
   - url: /
@@ -28,7 +28,9 @@ paths:
         The body is one message, unless `split` is given or its type is JSON lines. Such a batch is atomic in each broker group, and has its
         attributes in its lines instead of the query. The headers `X-Sluice-Id`, `X-Sluice-Key`, `X-Sluice-Tag`, `X-Sluice-Ordering-Key`,
         `X-Sluice-Delay` and `X-Sluice-Split` override their parameters. A parameter `property.NAME` sets a property; RocketMQ's own names are
-        rejected, and so is a `SLUICE_TTL` that is not a positive duration.
+        rejected, and so is a `SLUICE_TTL` that is not a positive duration. Any other parameter becomes a property too, with the prefix
+        `HTTP_QUERY_` if its name is reserved. One that is named like a credential is dropped, and a near miss of those below is rejected.
+        A complete request is stored also if the client does not wait for the response. It needs `Content-Length` or chunks.
       parameters:
         - {name: id, in: query, schema: {type: string}, description: "The unique key. It is generated if absent, and cannot be combined with `split`."}
         - {name: key, in: query, schema: {type: array, items: {type: string}}, description: RocketMQ's lookup keys.}

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/net/httpguard"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/internal/text/charset"
 	"github.com/sluicemq/sluice/protocol"
@@ -35,8 +37,17 @@ type submission struct {
 // postWith returns the handler of the submissions whose format a function reads.
 func (d *Door) postWith(read formatReader) topicHandler {
 	return func(w http.ResponseWriter, r *http.Request, c ingest.Client, topic string) error {
-		return d.post(w, r, c, topic, read)
+		return d.post(w, detach(r), c, topic, read)
 	}
+}
+
+// detach lets a request complete after its client has closed the connection, as devices do without reading the
+// response. A sidecar closes only when its link fails, and then repeats the request.
+func detach(r *http.Request) *http.Request {
+	if fromSidecar(r) {
+		return r
+	}
+	return httpguard.Detach(r)
 }
 
 type formatReader func(*http.Request) (format, error)
@@ -49,7 +60,7 @@ func (d *Door) post(w http.ResponseWriter, r *http.Request, c ingest.Client, top
 	if err != nil {
 		return err
 	}
-	if httpguard.LacksLength(r) && (f.split != nil || announcesBody(r)) {
+	if httpguard.LacksLength(r) && (f.split != nil || mayHaveBody(r)) {
 		w.Header().Set("Connection", "close") // the body must not be read as the next request
 		return errNoLength
 	}
@@ -68,11 +79,12 @@ func (d *Door) post(w http.ResponseWriter, r *http.Request, c ingest.Client, top
 	return p.storeSingle()
 }
 
-// announcesBody reports whether a request without a length probably has a body. HTTP/1.0 requires a length for
-// every POST (RFC 1945, section 8.3). In HTTP/1.1 a POST without one is empty, as from "curl -X POST".
-func announcesBody(r *http.Request) bool {
+// mayHaveBody reports whether a body can follow a request without a length. Devices send one all the same, in any
+// later packet. Only "curl -X POST" is known to mean an empty body, because curl gives the length of any other.
+func mayHaveBody(r *http.Request) bool {
 	h := r.Header
-	return !r.ProtoAtLeast(1, 1) || h["Content-Type"] != nil || h["Content-Encoding"] != nil || h["Expect"] != nil
+	return !strings.HasPrefix(r.UserAgent(), "curl/") ||
+		!r.ProtoAtLeast(1, 1) || h["Content-Type"] != nil || h["Content-Encoding"] != nil || h["Expect"] != nil
 }
 
 func (p *submission) storeSingle() error {
@@ -121,7 +133,7 @@ func (p *submission) receiveLines() ([]ingest.Message, error) {
 	p.identify(text)
 	messages, err := parseLines(text)
 	if err != nil {
-		return nil, malformed("%v", err)
+		return nil, health.OverLimit(health.LimitOf(err), malformed("%v", err))
 	}
 	return messages, nil
 }
@@ -213,7 +225,7 @@ func readError(err error) error {
 		return err
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) { // not 400, after which a log shipper drops its data
-		return protocol.Busy("the request body did not arrive within %s; send it again, or in smaller requests", patience)
+		return health.OverLimit("the time for a body", protocol.Busy("the request body did not arrive within %s; send it again, or in smaller requests", patience))
 	}
 	return malformed("the request body ended early: %v", err)
 }

@@ -52,7 +52,7 @@ func (d *Door) aboutDelivery(f func(*http.Request, *workqueue.Queue, workqueue.D
 		if err != nil {
 			return err
 		}
-		if err := f(r, queue, delivery); err != nil {
+		if err := f(detach(r), queue, delivery); err != nil {
 			return err
 		}
 		bePatient(w)

@@ -26,11 +26,12 @@ func (d *Door) postReply(w http.ResponseWriter, r *http.Request, c ingest.Client
 	if err := d.ingest.MayRead(c, topic); err != nil { // before the body takes memory
 		return err
 	}
+	r = detach(r)
 	f, err := formatOf(r)
 	if err != nil {
 		return err
 	}
-	if httpguard.LacksLength(r) && announcesBody(r) {
+	if httpguard.LacksLength(r) && mayHaveBody(r) {
 		w.Header().Set("Connection", "close") // the body must not be read as the next request
 		return errNoLength
 	}

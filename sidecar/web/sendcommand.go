@@ -63,7 +63,7 @@ func (d *Door) postCommand(w http.ResponseWriter, r *http.Request, c ingest.Clie
 	}
 	s, release := d.o.Sessions.Share(c)
 	defer release()
-	p := &commanding{submission: submission{Door: d, w: w, r: r, client: c, topic: topic, body: newBody(d.o.Budget)}, core: commandCore(s)}
+	p := &commanding{submission: submission{Door: d, w: w, r: detach(r), client: c, topic: topic, body: newBody(d.o.Budget)}, core: commandCore(s)}
 	defer p.body.release()
 	if err := p.read(); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (d *Door) postCommand(w http.ResponseWriter, r *http.Request, c ingest.Clie
 		return err
 	}
 	p.body.release()
-	p.await()
+	p.await(r)
 	p.respond()
 	return nil
 }
@@ -218,10 +218,10 @@ func (p *commanding) noteSent(tags []string, stored []ingest.Stored) {
 	}
 }
 
-// await waits for what the request has asked for, until its timeout or a stop. A command whose state cannot be learned
-// keeps the last one, with a note.
-func (p *commanding) await() {
-	ctx, cancel := p.untilStop(p.r)
+// await waits for what the request has asked for, until its timeout, a stop, or the client of r leaves. A command whose
+// state cannot be learned keeps the last one, with a note.
+func (p *commanding) await(r *http.Request) {
+	ctx, cancel := p.untilStop(r)
 	defer cancel()
 	wanted, timeout := commandWaits[p.wait], p.timeout
 	switch {

@@ -63,13 +63,17 @@ func (t *waitTable) add(client string, n int) {
 	}
 }
 
-// Problems implements health.Part. It reports that a reader was recently refused.
+// Problems implements health.Part. It reports that a reader was recently refused, and at a core the other limits.
 func (d *Door) Problems() []health.Problem {
+	var found health.List
+	if d.o.Core != nil { // a sidecar's status has them with those of its other inputs
+		found = d.ingest.LimitProblems()
+	}
 	t := &d.waits
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.refusal == "" || time.Since(t.refusedAt) >= refusalShown {
-		return nil
+	if t.refusal != "" && time.Since(t.refusedAt) < refusalShown {
+		found.Addf(streamsRefused, Name, "HTTP readers are refused: %s", t.refusal)
 	}
-	return health.List{streamsRefused.Problemf(Name, "HTTP readers are refused: %s", t.refusal)}
+	return found
 }

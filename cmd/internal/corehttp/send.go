@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/apps/session"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -110,7 +111,7 @@ func (s *sending) put(ctx context.Context, p part) (err error) {
 	body := make([]byte, 0, size)
 	for _, i := range p.indexes {
 		if body, err = message.AppendRecord(body, &s.messages[i], false); err != nil {
-			return protocol.Errorf(protocol.MessageIllegal, "%v", err)
+			return health.OverLimit("properties", protocol.Errorf(protocol.MessageIllegal, "%v", err))
 		}
 	}
 	s.header.Queues = p.broker.Write
@@ -143,7 +144,8 @@ func mayHaveMoved(err error) bool {
 func sendError(err error) error {
 	switch {
 	case errors.Is(err, remoting.ErrTooLarge):
-		return protocol.Errorf(protocol.MessageIllegal, "the messages and their properties are over the limit of %d bytes; send fewer at once", remoting.DefaultMaxFrame)
+		return health.OverLimit("batches",
+			protocol.Errorf(protocol.MessageIllegal, "the messages and their properties are over the limit of %d bytes; send fewer at once", remoting.DefaultMaxFrame))
 	case errors.Is(err, remoting.ErrNotSent):
 		return ingest.Unavailable(err)
 	case errors.Is(err, remoting.ErrUnknown):

@@ -160,3 +160,17 @@ func TestUnknownTopicIsNotFoundWithoutAutomaticCreation(t *testing.T) {
 		c.post(hostA+messages, "x").want(http.StatusNotFound, "sluice topic create")
 	}, "broker.auto_create_topic=false")
 }
+
+func TestRequestOfAClientThatClosesIsStored(t *testing.T) {
+	run(t, func(t *testing.T, c *core) {
+		c.createTopic("t", 1, brokerB)
+		conn, err := c.network.Dial(t.Context(), strings.TrimPrefix(hostA, "http://"))
+		fixture.Must(t, err)
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, hostA+messages, strings.NewReader("reading"))
+		fixture.Must(t, err)
+		r.SetBasicAuth(c.name, c.password)
+		fixture.Must(t, r.Write(conn), conn.Close())
+		time.Sleep(time.Second)
+		c.open(hostA + events + "?from=first").want("reading").close()
+	})
+}

@@ -2,6 +2,7 @@ package httpguard
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -20,6 +21,7 @@ import (
 const (
 	MaxConnections  = 1024 // that are served at once
 	MaxHeaderFields = 200
+	maxHeaderBytes  = 64 << 10
 	// EvictAfter is how long a client must have been silent before its connection yields to a new one.
 	EvictAfter = 500 * time.Millisecond
 
@@ -34,14 +36,24 @@ var errHeaderMemory = errors.New("too many requests with large headers are in fl
 // Conns tracks and bounds the connections of an HTTP server. At the limit, a new connection replaces
 // the one whose client has been silent longest, or waits if all are in use.
 type Conns struct {
-	Limit          int          // of connections that are served at once
-	Clients        bool         // connections may take only the file descriptors of clients; see package fdlimit
-	OnNoDescriptor func()       // is called for each connection that is closed for lack of one; may be nil
-	queued         atomic.Int64 // connections that listeners have accepted and not added yet
-	headerBytes    atomic.Int64 // in use of SharedHeaders
+	Limit          int    // of connections that are served at once
+	Clients        bool   // connections may take only the file descriptors of clients; see package fdlimit
+	OnNoDescriptor func() // is called for each connection that is closed for lack of one; may be nil
+	// OnLimit (may be nil) is told of a limit that has rejected a connection or a request, and OnEvicted of each
+	// silent connection that has yielded its slot. They must not block.
+	OnLimit     func(limit, effect string)
+	OnEvicted   func()
+	queued      atomic.Int64 // connections that listeners have accepted and not added yet
+	headerBytes atomic.Int64 // in use of SharedHeaders
 
 	mu    sync.Mutex
 	conns map[*trackedConn]struct{}
+}
+
+func (t *Conns) exceeded(limit, effect string) {
+	if t.OnLimit != nil {
+		t.OnLimit(limit, effect)
+	}
 }
 
 // crowded reports whether the remaining slots should not go to idle connections.
@@ -91,6 +103,9 @@ func (t *Conns) evictLocked() bool {
 	if victim != nil {
 		_ = victim.Conn.Close()
 		delete(t.conns, victim)
+		if t.OnEvicted != nil {
+			t.OnEvicted()
+		}
 	}
 	return victim != nil
 }
@@ -157,6 +172,10 @@ type trackedConn struct {
 	unread    []byte        // what the listener has read
 	lingerFor time.Duration // at most, in Close; 0 if the client does not speak HTTP
 
+	ctx      context.Context // has the Visitor, and ends with the server's requests
+	handled  atomic.Bool     // the current request has reached the handler
+	detached atomic.Bool     // Detach was called for the current request
+
 	mu           sync.Mutex
 	state        http.ConnState // until it is active, the server reads headers
 	readingBody  bool
@@ -195,8 +214,6 @@ func (c *trackedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *trackedConn) Write(p []byte) (int, error) { return c.stream.Write(p) }
-
 // readsHeaders reports whether the server waits for a request's headers. The caller holds c.mu.
 func (c *trackedConn) readsHeaders() bool {
 	return c.state != http.StateActive && c.state != http.StateHijacked
@@ -210,6 +227,7 @@ func (c *trackedConn) beginRead() error {
 	if due := c.headerCost - c.allowance - c.charged; due > 0 && c.readsHeaders() {
 		if c.table.headerBytes.Add(due) > SharedHeaders {
 			c.table.headerBytes.Add(-due)
+			c.table.exceeded("headers", errHeaderMemory.Error())
 			// The server closes the connection on this type of error, instead of responding 400, which clients do not retry.
 			return &net.OpError{Op: "read", Err: errHeaderMemory}
 		}
@@ -230,7 +248,12 @@ func (c *trackedConn) CloseWrite() error {
 func (c *trackedConn) setState(state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if state == http.StateClosed && !c.handled.Load() && c.headerCost > maxHeaderBytes { // net/http has responded by itself
+		c.table.exceeded("headers", "the request line and the headers have more than 64 KiB")
+	}
 	if c.state = state; state != http.StateActive {
+		c.handled.Store(false)
+		c.detached.Store(false)
 		c.table.headerBytes.Add(-c.charged)
 		c.headerCost, c.charged, c.readingBody, c.requestEnded = 0, 0, false, false
 	}

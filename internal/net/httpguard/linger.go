@@ -53,8 +53,8 @@ func (c *trackedConn) endRequest() {
 	c.requestEnded = true
 }
 
-// LacksLength reports whether r is a POST with neither a length nor chunks. The server takes its body for empty,
-// although the client may be sending one.
+// LacksLength reports whether r is a POST or PUT with neither a length nor chunks. The server takes its body for
+// empty, although the client may be sending one.
 func LacksLength(r *http.Request) bool {
-	return r.Method == http.MethodPost && r.Body == http.NoBody && r.Header["Content-Length"] == nil
+	return (r.Method == http.MethodPost || r.Method == http.MethodPut) && r.Body == http.NoBody && r.Header["Content-Length"] == nil
 }

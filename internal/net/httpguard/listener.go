@@ -45,6 +45,7 @@ func newQueueingListener(ctx context.Context, l net.Listener, o *Options, encryp
 func (q *queueingListener) enqueue(conn net.Conn, login *prelogin.Entry) {
 	defer q.table.queued.Add(-1)
 	if q.table.queued.Add(1) > maxQueued || !q.table.admits(conn) {
+		q.table.exceeded("waiting connections or file descriptors", "a new connection was closed")
 		login.Leave()
 		_ = conn.Close()
 		return

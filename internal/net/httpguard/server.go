@@ -49,7 +49,7 @@ func NewServer(requests context.Context, o Options) *Server {
 	s := &Server{o: o}
 	s.http = http.Server{
 		Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: HeaderTimeout, IdleTimeout: 2 * time.Minute,
-		ReadTimeout: o.Timeout, WriteTimeout: o.Timeout, MaxHeaderBytes: 64 << 10,
+		ReadTimeout: o.Timeout, WriteTimeout: o.Timeout, MaxHeaderBytes: maxHeaderBytes,
 		BaseContext: func(l net.Listener) context.Context {
 			if o.Hosts.appliesTo(l.Addr()) {
 				return context.WithValue(requests, hostCheckKey{}, true)
@@ -91,13 +91,18 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if s.closed.Load() {
 		panic(http.ErrAbortHandler)
 	}
+	c := VisitorOf(r).tracked
+	if c != nil {
+		c.handled.Store(true)
+	}
 	if s.o.Conns.crowded() {
 		w.Header().Set("Connection", "close")
 	}
 	if len(r.Header) > MaxHeaderFields {
 		w.Header().Set("Connection", "close")
-		Reject(w, http.StatusRequestHeaderFieldsTooLarge,
-			protocol.Errorf(protocol.InvalidParameter, "the request has more than %d header fields", MaxHeaderFields))
+		err := protocol.Errorf(protocol.InvalidParameter, "the request has more than %d header fields", MaxHeaderFields)
+		s.o.Conns.exceeded("headers", err.Remark)
+		Reject(w, http.StatusRequestHeaderFieldsTooLarge, err)
 		return
 	}
 	if err := s.o.Hosts.check(r); err != nil {
@@ -107,7 +112,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		Reject(w, http.StatusForbidden, err)
 		return
 	}
-	if c := VisitorOf(r).tracked; c != nil && r.Body != http.NoBody {
+	if c != nil && r.Body != http.NoBody {
 		r = r.WithContext(r.Context()) // a copy, because the server inspects the body of the original
 		r.Body = c.trackBody(r.Body)
 	} else if c != nil && !LacksLength(r) {

@@ -47,7 +47,11 @@ func WithVisitor(ctx context.Context, conn net.Conn) context.Context {
 	v.Addr, v.Peer = sockets.AddrPort(v.Conn.RemoteAddr()), sockets.PeerOf(v.Conn)
 	v.Near = !otherhosts.IsRemote(v.Conn)
 	v.Tries = throttle.NewClient(ctx, v.Addr.Addr())
-	return context.WithValue(ctx, visitorKey{}, v)
+	ctx = context.WithValue(ctx, visitorKey{}, v)
+	if v.tracked != nil {
+		v.tracked.ctx = ctx
+	}
+	return ctx
 }
 
 // VisitorOf returns the sender of a request. For a request that no Server has read, it has only the credentials.

@@ -6,11 +6,13 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 )
@@ -104,5 +106,14 @@ func Await(t testing.TB, what string, condition func() bool) {
 		case <-limit:
 			t.Fatalf("waited in vain for %s", what)
 		}
+	}
+}
+
+// ExpectLimits checks that the status shows exactly these limits of an input, in the order of their names.
+func ExpectLimits(t testing.TB, d *ingest.Door, limits ...string) {
+	t.Helper()
+	found := d.LimitProblems()
+	if !slices.EqualFunc(found, limits, func(p health.Problem, limit string) bool { return strings.Contains(p.Cause, "limit on "+limit) }) {
+		t.Errorf("the status has %v, want the limits %q", found, limits)
 	}
 }
