@@ -148,7 +148,7 @@ func TestBadPostsAreRefusedWhole(t *testing.T) {
 		"no object":          {ndjson, lines(`[1]`), "", 400, "line 3: want an object, have array"},
 		"query of a batch":   {ndjson, lines(`{"body":"x"}`), "?tag=t", 400, "attributes of a batch are in its lines"},
 		"unknown attribute":  {"", "x", "?orderingkey=k", 400, `query parameter "orderingkey": known are id, key, tag, ordering_key, delay`},
-		"several unknown":    {"", "x", "?d=1&c=1&a=1&b=1", 400, `query parameter "a"`},
+		"several unknown":    {"", "x", "?tags=1&keys=1&a=1&dealy=1", 400, `query parameter "dealy"`},
 		"broken query":       {"", "x", "?key=%zz", 400, "query: "},
 		"no lines":           {ndjson, "\n\n", "", 400, "no line"},
 		"separator in key":   {"", "x", "?key=a%01b", 400, "0x01"},

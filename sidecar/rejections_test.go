@@ -83,7 +83,7 @@ func TestProducerThatIsAlwaysRejectedIsReported(t *testing.T) {
 		"HTTP method":     {nil, func(_ *testing.T, s *instance) { s.get(path) }, good, "nothing serves GET"},
 		"HTTP type":       {nil, post(path+"?split=json", "application/msgpack", "x"), good, `"logs", 5 times so far: cannot split "application/msgpack"`},
 		"HTTP encoding":   {nil, post(path+"?split=json", "", "x", "Content-Encoding", "br"), good, `"br"`},
-		"HTTP parameter":  {nil, post(path+"?token=SECRET", "", "x"), good, `parameter "token"`},
+		"HTTP parameter":  {nil, post(path+"?Key=SECRET", "", "x"), good, `parameter "Key"`},
 		"HTTP value":      {nil, post(path+"?split=json?token=SECRET", "", "x"), good, "want lines or json"},
 		"HTTP body":       {nil, post(path, "application/x-ndjson", "SECRET"), good, "line 1"},
 		"HTTP topic":      {nil, post("/v1/topics/a%1Bb/messages", "", "x"), good, `a\x1bb`},
