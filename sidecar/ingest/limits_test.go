@@ -3,15 +3,15 @@ package ingest
 import (
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 )
 
 func TestLimitIsInTheStatusAtOnceAndFor15Minutes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
 		path, err := New(Options{})
 		if err != nil {
 			t.Fatal(err)
