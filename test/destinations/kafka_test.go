@@ -5,6 +5,8 @@ package destinations
 import (
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/base64"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"testing"
@@ -14,7 +16,11 @@ import (
 	"github.com/sluicemq/sluice/test/harness/kafka"
 )
 
-const java = "../interop/java/run"
+const (
+	java = "../interop/java/run"
+	// kafkaRequestLimit is that of Azure Event Hubs. A broker closes the connection at a larger request.
+	kafkaRequestLimit = 1_046_528
+)
 
 func TestKafka(t *testing.T) {
 	k := startKafka(t)
@@ -31,6 +37,10 @@ func TestKafka(t *testing.T) {
 		if len(k.Read(t, "SLUICE_CURSORS")) == 0 {
 			t.Error("the sidecar has committed no transaction")
 		}
+	})
+	t.Run("oversized", func(t *testing.T) {
+		k.testOversized(t, "oversized")
+		k.testOversized(t, "oversized-transactional", "--set", "sidecar.upstreams.central.transactions=true")
 	})
 }
 
@@ -57,7 +67,7 @@ func startKafka(t *testing.T) *kafkaCluster {
 	}
 	k.Cluster = kafka.StartCluster(t, java, listeners,
 		"default.replication.factor=3", "min.insync.replicas=2", "transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
-		"broker.session.timeout.ms=9000",
+		"broker.session.timeout.ms=9000", "socket.request.max.bytes="+strconv.Itoa(kafkaRequestLimit),
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 		"ssl.keystore.type=PEM", "ssl.keystore.location="+keystore, "listener.name.secure.sasl.enabled.mechanisms=SCRAM-SHA-512",
 		"listener.name.secure.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;")
@@ -72,15 +82,31 @@ func (k *kafkaCluster) Stop() {
 	}
 }
 
+func (k *kafkaCluster) readings(t *testing.T, topic string) (readings []string) {
+	for _, record := range k.Read(t, topic) {
+		readings = append(readings, record.Value)
+	}
+	return readings
+}
+
+// testOversized requires a dead letter of a record above the request limit, and each reading after it once.
+func (k *kafkaCluster) testOversized(t *testing.T, topic string, flags ...string) {
+	const count = 20
+	remote := "edge." + topic
+	k.CreateTopic(t, remote, 3)
+	e := newRecipe(t, k.replacements...).startEdge("to-kafka.yaml", flags...)
+	noise := make([]byte, 3*kafkaRequestLimit/2) // which does not compress
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+	e.post(topic, base64.StdEncoding.EncodeToString(noise))
+	e.producer(topic, strconv.Itoa)(0, count)
+	e.awaitStatus(func(s status) bool { return s.drained() && s.DeadLetters.Messages == 1 })
+	awaitReadings(t, count, func() []string { return k.readings(t, remote) })
+}
+
 func (k *kafkaCluster) testRecipe(t *testing.T, topic string, flags ...string) {
 	remote := "edge." + topic
 	k.CreateTopic(t, remote, 3)
-	stored := func() (readings []string) {
-		for _, record := range k.Read(t, remote) {
-			readings = append(readings, record.Value)
-		}
-		return readings
-	}
+	stored := func() []string { return k.readings(t, remote) }
 	e := newRecipe(t, k.replacements...).startEdge("to-kafka.yaml", flags...)
 	send := e.producer(topic, strconv.Itoa)
 	count := e.outage(k, 1000, send)

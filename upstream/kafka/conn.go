@@ -33,7 +33,7 @@ type versionRange struct{ least, most int16 }
 var spoken = map[kmsg.Key]versionRange{
 	kmsg.Produce: {3, 11}, kmsg.Fetch: {4, 12}, kmsg.ListOffsets: {1, 7}, kmsg.Metadata: {4, 12},
 	kmsg.FindCoordinator: {1, 3}, kmsg.InitProducerID: {0, 4}, kmsg.AddPartitionsToTxn: {0, 3}, kmsg.EndTxn: {0, 3},
-	kmsg.CreateTopics: {4, 7}, kmsg.DescribeConfigs: {1, 4}, kmsg.SASLHandshake: {1, 1}, kmsg.SASLAuthenticate: {0, 2},
+	kmsg.CreateTopics: {2, 7}, kmsg.DescribeConfigs: {1, 4}, kmsg.SASLHandshake: {1, 1}, kmsg.SASLAuthenticate: {0, 2},
 }
 
 var (

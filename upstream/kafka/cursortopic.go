@@ -17,6 +17,7 @@ const CursorTopic = "SLUICE_CURSORS"
 
 const (
 	cursorPartitions = 32
+	cursorReplicas   = 3 // the cluster's default is 1 unless someone has changed it
 	fetchBytes       = 1 << 20
 )
 
@@ -52,22 +53,22 @@ func (c *cluster) cursorPartition(ctx context.Context, edge string) (p partition
 
 // createCursorTopic asks for less after each refusal, and at last leaves all but compaction to the cluster.
 func (c *cluster) createCursorTopic(ctx context.Context) error {
-	topic := kmsg.CreateTopicsRequestTopic{Topic: CursorTopic, NumPartitions: cursorPartitions, ReplicationFactor: -1}
+	topic := kmsg.CreateTopicsRequestTopic{Topic: CursorTopic, NumPartitions: cursorPartitions, ReplicationFactor: cursorReplicas}
 	for _, s := range cursorSettings {
 		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: s[0], Value: &s[1]})
 	}
-	c.mu.Lock()
-	if len(c.advertised) >= 3 { // the cluster's default is 1 unless someone has changed it
-		topic.ReplicationFactor = 3
-	}
-	c.mu.Unlock()
 	for {
 		switch err := c.createTopic(ctx, topic); {
 		case err == nil, hasCode(err, kerr.TopicAlreadyExists):
 			return nil
-		case !isDefinite(err) && !hasCode(err, kerr.NotController):
+		case !isDefinite(err):
 			return fmt.Errorf("cannot create the topic %s: %w", CursorTopic, err)
-		case topic.NumPartitions < 0, hasCode(err, kerr.NotController, kerr.TopicAuthorizationFailed, kerr.ClusterAuthorizationFailed):
+		case hasCode(err, kerr.InvalidReplicationFactor) && c.liveBrokers() < int(topic.ReplicationFactor):
+			if err := c.checkFewerBrokers(ctx, int(topic.ReplicationFactor)); err != nil {
+				return err
+			}
+			topic.ReplicationFactor--
+		case topic.NumPartitions < 0, hasCode(err, kerr.TopicAuthorizationFailed, kerr.ClusterAuthorizationFailed):
 			return forbid(fmt.Sprintf("the topic %s is missing and cannot be created (%v)", CursorTopic, err))
 		case len(topic.Configs) > 1:
 			topic.Configs = topic.Configs[:len(topic.Configs)-1]
@@ -77,9 +78,37 @@ func (c *cluster) createCursorTopic(ctx context.Context) error {
 	}
 }
 
+// checkFewerBrokers returns an error unless the cluster has fewer than n brokers, including those that are down. With
+// ZooKeeper those get no new replicas, and show only among the replicas of other topics.
+func (c *cluster) checkFewerBrokers(ctx context.Context, n int) error {
+	response, err := await[*kmsg.MetadataResponse](ctx, c.ask(ctx, new(kmsg.MetadataRequest)))
+	if err != nil {
+		return err
+	}
+	brokers := map[int32]bool{}
+	for _, b := range response.Brokers {
+		brokers[b.NodeID] = true
+	}
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				brokers[id] = true
+			}
+		}
+	}
+	if len(brokers) >= n {
+		return forbid(fmt.Sprintf("the topic %s is missing, and cannot get %d replicas while a broker is down", CursorTopic, n))
+	}
+	return nil
+}
+
+// createTopic asks the controller. With ZooKeeper no other broker creates topics.
 func (c *cluster) createTopic(ctx context.Context, topic kmsg.CreateTopicsRequestTopic) error {
 	request := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: int32(c.timeout.Milliseconds() * 3 / 4)}
-	response, err := await[*kmsg.CreateTopicsResponse](ctx, c.ask(ctx, request))
+	c.mu.Lock()
+	controller := cmp.Or(c.controller, c.asked)
+	c.mu.Unlock()
+	response, err := await[*kmsg.CreateTopicsResponse](ctx, c.start(ctx, controller, request))
 	if err != nil {
 		return err
 	}

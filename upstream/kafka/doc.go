@@ -11,7 +11,7 @@
 // With Options.NoTransactions, or where the cluster refuses them (fallback.go), the driver is an idempotent producer
 // (idempotent.go). Its state is only in memory, so it declares forward.DedupNone, and tells the core of each message
 // that it will not repeat (retries.go). In both modes, a partition that ends before an acknowledged offset shows a
-// loss (audit.go).
+// loss (audit.go). timestamps.go replaces a wrong clock, and trials.go finds a record at which a broker closes the connection.
 //
 // Lock order: a source's State, cursors.reading or sequences.adding, a broker's dialing, a conn's writing. All other
 // locks are leaves.

@@ -112,5 +112,5 @@ func (d *Driver) problems(upstream string) (found health.List) {
 	} else if cause := d.fallback.Load(); cause != nil {
 		found.Addf(atLeastOnce, upstream, "upstream %s gets messages at least once, so a crash of the sidecar can repeat some: %s", upstream, cause.reason)
 	}
-	return found
+	return append(found, d.substitutes.problems(upstream)...)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -34,10 +35,24 @@ type rig struct {
 	network *memnet.Network
 }
 
+// inBothModes runs a test in a bubble with transactions, and in another without.
+func inBothModes(t *testing.T, test func(*testing.T, Options)) {
+	t.Helper()
+	for name, o := range map[string]Options{"transactions": {}, "idempotent": {NoTransactions: true}} {
+		t.Run(name, func(t *testing.T) { fixture.Bubble(t, func(t *testing.T) { test(t, o) }) })
+	}
+}
+
 func newRig(t *testing.T) *rig {
 	time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)))
+	return newRigWith(t, kafkatest.Options{MaxBytes: 64 << 10})
+}
+
+func newRigWith(t *testing.T, o kafkatest.Options) *rig {
 	network := memnet.New()
-	return &rig{kafkatest.Start(t, network, kafkatest.Options{ID: "cluster", Topics: []string{"orders"}, MaxBytes: 64 << 10}), t, network}
+	o.ID = "cluster"
+	o.Topics = []string{"orders"}
+	return &rig{kafkatest.Start(t, network, o), t, network}
 }
 
 // start runs a driver with the saved notes.

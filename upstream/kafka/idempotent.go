@@ -52,7 +52,7 @@ func (r *request) sendIdempotent() error {
 	}
 	if failed != nil {
 		r.session.keep(r.transfer.Source, r.retry, r.slots[0].Offset)
-		return r.diagnose(failed)
+		return r.diagnose(r.batches)
 	}
 	r.session.keep(r.transfer.Source, r.retry, r.end())
 	return nil
@@ -61,7 +61,7 @@ func (r *request) sendIdempotent() error {
 // stampBatches gives each batch its stamp, with a sequence unless the cluster forbids that.
 func (r *request) stampBatches() error {
 	for _, b := range r.batches {
-		b.stamp, b.stampedAt = r.stamp(), time.Now()
+		b.stamp, b.stampedAt = r.stamp(b), time.Now()
 		if refusal := r.d.unsequenced.Load(); refusal != nil && time.Since(refusal.at) < inspectionInterval {
 			continue
 		}
@@ -82,9 +82,10 @@ func (r *request) stampBatches() error {
 func (r *request) resend() (err error) {
 	for _, b := range r.batches {
 		b.sent = false
-		// The broker goes by the batch's timestamp, which seems too young here if the clock has gone back.
+		// The broker goes by the batch's timestamp, which seems too young here if the clock has gone back. That of a newest
+		// record may have any age.
 		age := max(time.Since(b.stampedAt), time.Since(time.UnixMilli(b.stamp.timestamp)))
-		if !b.expired && age > producerLifetime {
+		if !b.expired && (age > producerLifetime || b.stamp.timeSource == fromNewestRecord) {
 			if b.trustedEnd, err = r.d.cluster.offset(r.ctx, b.partition, latest); err != nil && !isUndeliverable(err) {
 				return err
 			}
@@ -95,14 +96,15 @@ func (r *request) resend() (err error) {
 	r.retry.unanswered = slices.DeleteFunc(slices.Clone(r.batches), r.settleResent)
 	r.watch()
 	if failed := firstFailed(r.retry.unanswered); failed != nil {
-		return failed.err
+		return r.closeOf(failed)
 	}
 	return nil
 }
 
 // settleResent records the result of a batch that has gone again. It returns false if that must go once more.
 func (r *request) settleResent(b *batch) bool {
-	if b.sent && !isResponse(b.err) && b.lastOffset() > r.messages[len(r.messages)-1].QueueOffset {
+	outage := forward.ClosedByPeer(b.err) && r.transfer.Trial && !r.tried
+	if b.sent && !isResponse(b.err) && !outage && b.lastOffset() > r.messages[len(r.messages)-1].QueueOffset {
 		b.resends++ // the caller has reduced its batches
 	}
 	switch {

@@ -61,6 +61,7 @@ type Driver struct {
 	site        forward.Site
 	cluster     *cluster
 	cursors     cursors
+	substitutes substitutes
 
 	aborting longlock.Attempt
 	aborted  atomic.Bool // see abortAbandoned

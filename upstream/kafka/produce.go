@@ -12,25 +12,33 @@ import (
 type envelope struct {
 	leader  string
 	batches []*batch
+	encoded [][]byte // of each batch
+	bytes   int
 	call    *call
 }
 
+// partitionOverhead bounds what a batch takes in a request besides itself and the name of its topic.
+const partitionOverhead = 16
+
+// A startFunc sends a request to the broker at an address.
+type startFunc func(ctx context.Context, address string, request kmsg.Request) *call
+
 // produce sends batches to their leaders, those of a partition in order, and sets their results. It returns the
 // bytes that it has sent. transactionalID is nil outside a transaction.
-func (c *cluster) produce(ctx context.Context, transactionalID *string, batches []*batch) (bytes int) {
+func (c *cluster) produce(ctx context.Context, transactionalID *string, batches []*batch, start startFunc) (bytes int) {
 	envelopes := c.pack(ctx, batches)
 	for _, e := range envelopes {
 		// The broker gives up on its replicas before the Meter gives up on the broker.
 		request := &kmsg.ProduceRequest{TransactionID: transactionalID, Acks: -1, TimeoutMillis: int32(c.timeout.Milliseconds() * 3 / 4)}
-		for _, b := range e.batches {
+		for n, b := range e.batches {
 			i := slices.IndexFunc(request.Topics, func(t kmsg.ProduceRequestTopic) bool { return t.Topic == b.topic })
 			if i < 0 {
 				i, request.Topics = len(request.Topics), append(request.Topics, kmsg.ProduceRequestTopic{Topic: b.topic})
 			}
 			t := &request.Topics[i]
-			t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: b.index, Records: b.encode(b.stamp)})
+			t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: b.index, Records: e.encoded[n]})
 		}
-		e.call = c.start(ctx, e.leader, request)
+		e.call = start(ctx, e.leader, request)
 		bytes += e.call.size
 	}
 	for _, e := range envelopes {
@@ -45,7 +53,8 @@ func (c *cluster) produce(ctx context.Context, transactionalID *string, batches 
 	return bytes
 }
 
-// pack assigns batches to requests. It leaves out all of them if one has no leader that can be reached.
+// pack assigns batches to requests, of which only one with a single batch exceeds maxProduceBytes. It leaves out all
+// batches if one has no leader that can be reached.
 func (c *cluster) pack(ctx context.Context, batches []*batch) (envelopes []*envelope) {
 	leaders, next := map[partition]string{}, map[partition]int{}
 	for _, b := range batches {
@@ -66,13 +75,18 @@ func (c *cluster) pack(ctx context.Context, batches []*batch) (envelopes []*enve
 	}
 	for _, b := range batches {
 		i, leader := next[b.partition], leaders[b.partition]
-		for i < len(envelopes) && envelopes[i].leader != leader {
+		encoded := b.encode(b.stamp)
+		size := len(encoded) + len(b.topic) + partitionOverhead
+		for i < len(envelopes) && (envelopes[i].leader != leader || envelopes[i].bytes+size > maxProduceBytes) {
 			i++
 		}
 		if i == len(envelopes) {
 			envelopes = append(envelopes, &envelope{leader: leader})
 		}
-		envelopes[i].batches, next[b.partition] = append(envelopes[i].batches, b), i+1
+		e := envelopes[i]
+		e.batches, e.encoded = append(e.batches, b), append(e.encoded, encoded)
+		e.bytes += size
+		next[b.partition] = i + 1
 	}
 	return envelopes
 }

@@ -20,8 +20,9 @@ import (
 const HeaderBorn = "SLUICE_BORN"
 
 const (
-	// defaultBatchBytes is below the brokers' default message.max.bytes.
-	defaultBatchBytes = 1_000_000
+	// maxProduceBytes bounds the batches of one produce request. With its header, that stays below 1,000,000 bytes, and so
+	// below the brokers' default message.max.bytes and the request limit of Azure Event Hubs.
+	maxProduceBytes = 990_000
 	// maxRequestBytes bounds the records of one request, whose bodies may have been compressed in the spool.
 	maxRequestBytes = 8 << 20
 	// recordOverhead bounds what a record takes besides its key, value and headers.
@@ -36,6 +37,7 @@ type publisher struct {
 	source        *source
 	transactional bool
 	abortErr      error // see abortAbandoned
+	first         int64 // offset of the first message that remains, which a probe overtakes
 
 	topicName, headers, record []byte // reused for each message
 }
@@ -46,18 +48,19 @@ func (d *Driver) Open(ctx context.Context, t *forward.Transfer) forward.Publishe
 }
 
 func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
+	p.first = ms[0].QueueOffset
 	// No cursor knows of the messages that have gone without a transaction.
-	p.transactional = p.d.transactional() && len(p.d.session().retryOf(p.transfer.State, ms[0].QueueOffset).messages) == 0
+	p.transactional = p.d.transactional() && len(p.d.session().retryOf(p.transfer.State, p.first).messages) == 0
 	if p.transactional {
 		err := p.resume()
 		cause := p.d.forbidden(p.ctx, err)
 		if cause == nil {
-			return forward.Caps{Dedup: forward.DedupCursor}, err
+			return forward.Caps{Dedup: forward.DedupCursor, DryRuns: true}, err
 		}
 		p.d.fallBack(cause)
 		p.transactional = false
 	}
-	return forward.Caps{Dedup: forward.DedupNone}, p.abortErr
+	return forward.Caps{Dedup: forward.DedupNone, Probes: true}, p.abortErr
 }
 
 // resume opens the source's cursor unless the State has a valid one.
@@ -80,9 +83,9 @@ func (p *publisher) Prepare(ms []message.Message, slots []forward.Slot) (forward
 	r := &request{publisher: p, last: map[partition]*batch{}}
 	if !p.transactional {
 		r.messages, r.session = ms, p.d.session()
-		r.retry = r.session.retryOf(p.transfer.State, ms[0].QueueOffset)
+		r.retry = r.session.retryOf(p.transfer.State, p.first)
 		r.retry.recall(ms, slots)
-		if len(r.retry.unanswered) > 0 {
+		if len(r.retry.unanswered) > 0 && !p.transfer.Probe {
 			r.slots, r.batches = slots[:1], r.retry.unanswered
 			for _, b := range r.batches {
 				r.last[b.partition] = b
@@ -158,7 +161,8 @@ func (r *request) partitionOf(m *message.Message, key []byte) (partition, error)
 			return partition{}, &forward.RejectedError{Reason: "the topic " + CursorTopic + " is reserved"}
 		}
 		state, err := r.d.cluster.topic(r.ctx, r.topic, true)
-		if _, missing := errors.AsType[*missingError](err); missing && r.d.topic.VariesInQueue() {
+		_, missing := errors.AsType[*missingError](err)
+		if (missing || hasCode(err, kerr.InvalidTopicException)) && r.d.topic.VariesInQueue() {
 			return partition{}, &forward.RejectedError{Reason: err.Error()} // else one message could block its queue
 		} else if hasCode(err, kerr.TopicAuthorizationFailed) {
 			return partition{}, r.d.denied(err)
@@ -197,8 +201,15 @@ func appendTopicPart(dst []byte, value string) []byte {
 func (p *publisher) Close() {}
 
 func (p *publisher) Explain(err error) error {
+	if forward.Rejection(err) != nil {
+		return err
+	}
+	if !errors.Is(err, forward.ErrRestart) && !isDefinite(err) { // the metadata may be from a stale broker
+		p.d.cluster.rotate()
+	}
 	_, broken := errors.AsType[*connError](err)
-	if forward.Rejection(err) == nil && (hasCode(err, outdated...) || broken && !errors.Is(err, forward.ErrUnanswered)) {
+	_, closed := errors.AsType[*forward.ClosedError](err)
+	if hasCode(err, outdated...) || broken && !closed && !errors.Is(err, forward.ErrUnanswered) {
 		return &forward.StaleError{Err: err}
 	}
 	return err

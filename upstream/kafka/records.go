@@ -90,6 +90,7 @@ type stamp struct {
 	sequence      // all -1 without a producer id
 	transactional bool
 	timestamp     int64
+	timeSource    timeSource
 	compression   forward.Compression
 }
 

@@ -73,11 +73,13 @@ func TestOnlyTheBadMessagesAreRejected(t *testing.T) {
 		"missing topic":   {"{tag}", func(m *message.Message) { m.SetProperty(message.PropertyTags, "unknown") }},
 		"illegal topic":   {"{tag}", func(m *message.Message) { m.SetProperty(message.PropertyTags, "..") }},
 		"cursor topic":    {"{tag}", func(m *message.Message) { m.SetProperty(message.PropertyTags, CursorTopic) }},
+		"internal topic":  {"{tag}", func(m *message.Message) { m.SetProperty(message.PropertyTags, "__consumer_offsets") }},
 		"damaged body":    {"orders", func(m *message.Message) { m.SysFlag = message.Compressed }},
 	} {
 		for _, transactions := range []bool{true, false} {
 			fixture.Bubble(t, func(t *testing.T) {
 				r, ms := newRig(t), forwardtest.Spooled(0, 60)
+				r.CreateTopic("__consumer_offsets", 1, false)
 				if r.CreateTopic("compacted", 1, true); !transactions {
 					r.fail(kmsg.FindCoordinator, "", kerr.TransactionalIDAuthorizationFailed)
 				}
@@ -94,6 +96,9 @@ func TestOnlyTheBadMessagesAreRejected(t *testing.T) {
 				}
 				r.requireBodies(strings.Replace(c.topic, "{tag}", "orders", 1), ms[:20], ms[22:])
 				requireNoRanges(t, d)
+				if d.transactional() != transactions {
+					t.Errorf("%s: the problems are %v", name, d.problems("core"))
+				}
 			})
 		}
 	}
@@ -152,7 +157,7 @@ func TestFailuresOfATopicAreTransient(t *testing.T) {
 			}
 			r.SetHook(nil)
 			forwardtest.SendAll(t, d, ms)
-			if r.requireBodies("orders", ms); len(d.problems("core")) > 0 {
+			if r.requireBodies("orders", ms); (len(d.problems("core")) > 0) != (c.code == kerr.InvalidTimestamp) {
 				t.Errorf("%v: %v", c.code, d.problems("core"))
 			}
 			if untimed := r.Records("orders")[0].Timestamp == noTimestamp; untimed != (c.code == kerr.InvalidTimestamp) {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
@@ -28,6 +27,10 @@ type request struct {
 	session  *session
 	retry    *retry
 
+	// Of a trial at which a broker that is up has closed the connection.
+	tried       bool
+	closedAfter time.Duration
+
 	// While it is prepared.
 	topic   string
 	state   *topicState
@@ -40,6 +43,12 @@ var errLost = fmt.Errorf("%w: Kafka has lost records", forward.ErrRestart)
 func (r *request) Send() (int, error) {
 	if err := r.checkEnds(); err != nil {
 		return len(r.slots), err
+	}
+	if err := r.borrowTimes(); err != nil {
+		return len(r.slots), err
+	}
+	if r.transfer.Probe {
+		return len(r.slots), r.probe()
 	}
 	if r.transactional {
 		err := r.transact()
@@ -128,27 +137,37 @@ func (r *request) stage(cursor *cursorRecord) error {
 	d, s := r.d, r.source
 	position := &batch{partition: s.table.partition}
 	position.add([]byte(cursor.name), cursor.value(), nil, &r.record)
-	batches := append(r.batches[:len(r.batches):len(r.batches)], position)
-	err := s.begin(r.ctx, d.cluster, batches)
-	if failed := firstFailed(batches); failed != nil {
-		return r.diagnose(failed)
+	err := r.write(append(slices.Clip(r.batches), position))
+	if err != nil {
+		return err
+	}
+	// A restored cluster may know the producer's epoch, and yet lack the cursor that this one follows.
+	table, err := d.table(r.ctx)
+	if cursor.offset = position.end - 1; err == nil && table != s.table {
+		return errLost
+	}
+	return err
+}
+
+// write sends batches in a new transaction, which it leaves open.
+func (r *request) write(batches []*batch) error {
+	s := r.source
+	err := s.begin(r.ctx, r.d.cluster, batches)
+	if firstFailed(batches) != nil {
+		return r.diagnose(batches)
 	} else if err != nil {
 		return err
 	}
 	for _, b := range batches {
-		b.stamp = s.stamp(b, r.stamp())
+		b.stamp = s.stamp(b, r.stamp(b))
 	}
-	position.stamp.compression = forward.Uncompressed
 	lost := r.produce(&s.name, batches)
-	if failed := firstFailed(batches); failed != nil {
-		return r.diagnose(failed)
-	}
-	// A restored cluster may know the producer's epoch, and yet lack the cursor that this one follows.
-	table, err := d.table(r.ctx)
-	if cursor.offset = position.end - 1; err == nil && (lost || table != s.table) {
+	if firstFailed(batches) != nil {
+		return r.diagnose(batches)
+	} else if lost {
 		return errLost
 	}
-	return err
+	return nil
 }
 
 // produce sends batches, and reports whether their offsets show that a partition has lost records.
@@ -159,7 +178,16 @@ func (r *request) produce(transactionalID *string, batches []*batch) (lost bool)
 			b.before = new(ledger.Tails().Get(r.d.logOf(b.partition)))
 		}
 	}
-	wire := r.d.cluster.produce(r.ctx, transactionalID, batches)
+	c := r.d.cluster
+	wire := 0
+	rest := batches
+	if r.transfer.Trial { // without the cursor, so that a close concerns the record
+		wire = c.produce(r.ctx, transactionalID, r.batches, r.startTrial)
+		rest = batches[len(r.batches):]
+	}
+	if !r.tried {
+		wire += c.produce(r.ctx, transactionalID, rest, c.start)
+	}
 	r.d.CountWire(wire)
 	r.transfer.WireBytes += wire
 	for _, b := range batches {
@@ -189,13 +217,10 @@ func (r *request) watch() {
 }
 
 // stamp returns the stamp of a batch without a producer id.
-func (r *request) stamp() stamp {
-	now := time.Now()
-	s := stamp{sequence: sequence{-1, -1, -1}, timestamp: now.UnixMilli(), compression: r.transfer.Compression}
-	if !clock.IsSet(now) || now.Before(r.source.untimedUntil) { // retention then goes by the broker's clock
-		s.timestamp = noTimestamp
-	}
-	if r.d.uncompressed.Load() {
+func (r *request) stamp(b *batch) stamp {
+	s := stamp{sequence: sequence{-1, -1, -1}, compression: r.transfer.Compression}
+	s.timestamp, s.timeSource = r.d.substitutes.timestamp(b.partition)
+	if r.d.uncompressed.Load() || b.topic == CursorTopic {
 		s.compression = forward.Uncompressed
 	} else if s.compression == forward.Auto {
 		// Kafka's consumers decompress a batch themselves, so unlike at Apache RocketMQ or JetStream they see no difference.
@@ -204,15 +229,17 @@ func (r *request) stamp() stamp {
 	return s
 }
 
-// diagnose returns the error of a failed batch. If another form of the request can help, it prepares that and
+// diagnose returns the error of the first failed batch. If another form of the request can help, it prepares that and
 // returns ErrRestart.
-func (r *request) diagnose(b *batch) error {
-	s, current := r.source, r.stamp()
+func (r *request) diagnose(batches []*batch) error {
+	s, b := r.source, firstFailed(batches)
 	s.table = nil // the next transaction needs new sequence numbers
 	switch {
-	case hasCode(b.err, kerr.InvalidTimestamp) && current.timestamp != noTimestamp:
-		s.untimedUntil = time.Now().Add(time.Hour)
-		r.d.o.Logger.Warn("Kafka rejects the time of this host, so records get no timestamp for an hour", "error", b.err)
+	case hasCode(b.err, kerr.InvalidTimestamp) && b.stamp.timestamp != noTimestamp:
+		r.d.o.Logger.Warn("Kafka refuses a timestamp; replacing this host's time", "error", b.err)
+		if err := r.replaceTimes(batches); err != nil {
+			return err
+		}
 	case hasCode(b.err, kerr.UnsupportedCompressionType, kerr.UnsupportedForMessageFormat) && !r.d.uncompressed.Swap(true):
 	case b.sequence != nil && hasCode(b.err, kerr.ClusterAuthorizationFailed, kerr.UnsupportedForMessageFormat, kerr.UnsupportedVersion, kerr.InvalidRequest):
 		r.d.unsequenced.Store(&idempotenceRefusal{b.err, time.Now()})
@@ -226,7 +253,7 @@ func (r *request) diagnose(b *batch) error {
 	case hasCode(b.err, tooLarge...), hasCode(b.err, kerr.InvalidRecord):
 		return &forward.RejectedError{Reason: b.err.Error()}
 	default:
-		return b.err
+		return r.closeOf(b)
 	}
 	return fmt.Errorf("%w: %w", forward.ErrRestart, b.err)
 }

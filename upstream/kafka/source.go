@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/sluicemq/sluice/upstream/forward"
 )
@@ -18,15 +17,14 @@ type source struct {
 	last     lastCommit
 	reported cursorRecord // of the last transaction whose outcome was lost
 
-	batchBytes   int       // of records for one partition; halved when a broker finds a batch too large
-	untimedUntil time.Time // a broker has rejected this host's time
+	batchBytes int // of records for one partition; halved when a broker finds a batch too large
 }
 
 func (d *Driver) source(key forward.Source) *source {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.sources[key] == nil {
-		d.sources[key] = &source{batchBytes: defaultBatchBytes}
+		d.sources[key] = &source{batchBytes: maxProduceBytes}
 	}
 	return d.sources[key]
 }

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"encoding/binary"
 	"io"
+	"maps"
 	"net"
 	"sync"
 	"testing"
@@ -30,10 +31,28 @@ type Options struct {
 	LimitPlain bool
 	// Throttle is the time for which a broker reads nothing from a connection after it has responded to a produce request.
 	Throttle time.Duration
+	// Down is the number of further brokers, which hold replicas of each topic but do not run. As with ZooKeeper, they get no new ones.
+	Down int
 }
 
 // A Hook returns the error code for a request, or 0. name is a topic, a setting of a new topic, or a transactional id.
 type Hook func(key kmsg.Key, name string) int16
+
+// A CloseRule reports whether a broker closes the connection at a produce request of a size.
+type CloseRule func(broker, size int) bool
+
+// A Clock is the brokers' time, and the timestamps that they accept.
+type Clock struct {
+	Ahead         time.Duration // of the test's clock
+	Before, After int64         // limits in milliseconds, which apply unless both are 0
+	Terse         bool          // a refusal does not name the range
+}
+
+// A staleBroker has lost its controller. It keeps its view of the cluster, and completes no write.
+type staleBroker struct {
+	id     int
+	topics map[string]*topic
+}
 
 // A Cluster is a set of brokers with one state.
 type Cluster struct {
@@ -47,6 +66,9 @@ type Cluster struct {
 	closers   map[io.Closer]bool // listeners and connections
 	state     *state
 	hook      Hook
+	closes    CloseRule
+	clock     Clock
+	stale     *staleBroker
 	rotation  int // moves all leaders and coordinators
 	starts    int32
 	fetched   int
@@ -113,6 +135,17 @@ func (c *Cluster) SetHook(h Hook) { c.locked(func() { c.hook = h }) }
 
 // MoveLeaders gives each partition and each transactional id to the next broker.
 func (c *Cluster) MoveLeaders() { c.locked(func() { c.rotation++ }) }
+
+// SetCloseRule replaces the rule, which may be nil.
+func (c *Cluster) SetCloseRule(r CloseRule) { c.locked(func() { c.closes = r }) }
+
+// SetClock replaces the brokers' clock.
+func (c *Cluster) SetClock(clock Clock) { c.locked(func() { c.clock = clock }) }
+
+// CutOff makes a broker stale, and gives its partitions and transactional ids to the next one.
+func (c *Cluster) CutOff(broker int) {
+	c.locked(func() { c.stale = &staleBroker{broker, maps.Clone(c.state.topics)} })
+}
 
 // FetchedBytes returns the size of all records that have been fetched.
 func (c *Cluster) FetchedBytes() (bytes int) {
@@ -185,6 +218,9 @@ func (c *Cluster) serve(broker int, conn net.Conn) {
 			c.t.Errorf("malformed %T: %v", request, err)
 			return
 		}
+		if c.closesAt(broker, request, len(frame)) {
+			return
+		}
 		c.locked(func() {
 			out = c.handle(broker, request).AppendTo(out)
 			c.traffic[clientID] += len(frame) + len(out)
@@ -197,6 +233,12 @@ func (c *Cluster) serve(broker int, conn net.Conn) {
 			time.Sleep(c.o.Throttle)
 		}
 	}
+}
+
+func (c *Cluster) closesAt(broker int, request kmsg.Request, size int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return request.Key() == kmsg.Produce.Int16() && c.closes != nil && c.closes(broker, size)
 }
 
 // readFrame returns a request or a response with its length.

@@ -3,6 +3,7 @@ package kafkatest
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"hash/crc32"
 	"net"
 	"slices"
@@ -15,6 +16,8 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
+const internalTopic = "__consumer_offsets"
+
 func (c *Cluster) handle(broker int, request kmsg.Request) kmsg.Response {
 	c.state.expire()
 	response := request.ResponseKind()
@@ -25,9 +28,9 @@ func (c *Cluster) handle(broker int, request kmsg.Request) kmsg.Response {
 			versions.ApiKeys = append(versions.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MaxVersion: kmsg.RequestForKey(key).MaxVersion()})
 		}
 	case *kmsg.MetadataRequest:
-		c.metadata(r, response.(*kmsg.MetadataResponse))
+		c.metadata(broker, r, response.(*kmsg.MetadataResponse))
 	case *kmsg.CreateTopicsRequest:
-		response.(*kmsg.CreateTopicsResponse).Topics = []kmsg.CreateTopicsResponseTopic{{ErrorCode: c.create(&r.Topics[0])}}
+		response.(*kmsg.CreateTopicsResponse).Topics = []kmsg.CreateTopicsResponseTopic{{ErrorCode: c.create(broker, &r.Topics[0])}}
 	case *kmsg.DescribeConfigsRequest:
 		policy := "delete"
 		if c.state.topics[r.Resources[0].ResourceName].compacted {
@@ -45,11 +48,16 @@ func (c *Cluster) handle(broker int, request kmsg.Request) kmsg.Response {
 		p, code := c.led(broker, kmsg.ListOffsets, partitionName{r.Topics[0].Topic, wanted.Partition})
 		if listed.ErrorCode = code; code == 0 && wanted.Timestamp == -1 {
 			listed.Offset = p.end
+		} else if code == 0 && wanted.Timestamp == -3 {
+			listed.Timestamp = -1
+			for _, e := range p.entries {
+				listed.Timestamp = max(listed.Timestamp, e.batch.MaxTimestamp)
+			}
 		}
 		response.(*kmsg.ListOffsetsResponse).Topics = []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{listed}}}
 	case *kmsg.FindCoordinatorRequest:
 		found := response.(*kmsg.FindCoordinatorResponse)
-		found.ErrorCode, found.Host, found.Port = c.hooked(kmsg.FindCoordinator, r.CoordinatorKey), c.o.Host, c.port(c.coordinator(r.CoordinatorKey))
+		found.ErrorCode, found.Host, found.Port = c.hooked(kmsg.FindCoordinator, r.CoordinatorKey), c.o.Host, c.port(c.coordinator(broker, r.CoordinatorKey))
 	case *kmsg.InitProducerIDRequest:
 		c.initProducer(broker, r, response.(*kmsg.InitProducerIDResponse))
 	case *kmsg.AddPartitionsToTxnRequest:
@@ -84,10 +92,19 @@ func (c *Cluster) port(broker int) int32 {
 	return int32(port)
 }
 
-func (c *Cluster) leader(index int32) int { return (int(index) + c.rotation) % Brokers }
+func (c *Cluster) isStale(broker int) bool { return c.stale != nil && c.stale.id == broker }
 
-func (c *Cluster) coordinator(id string) int {
-	return c.leader(int32(crc32.ChecksumIEEE([]byte(id)) >> 8))
+// leader returns that of a partition, in the view of a broker.
+func (c *Cluster) leader(broker int, index int32) int {
+	leader := (int(index) + c.rotation) % Brokers
+	if c.isStale(leader) && broker != leader {
+		return (leader + 1) % Brokers
+	}
+	return leader
+}
+
+func (c *Cluster) coordinator(broker int, id string) int {
+	return c.leader(broker, int32(crc32.ChecksumIEEE([]byte(id))>>8))
 }
 
 // led returns a partition that a broker leads, or an error code.
@@ -96,8 +113,10 @@ func (c *Cluster) led(broker int, key kmsg.Key, name partitionName) (*partition,
 	switch {
 	case p == nil:
 		return nil, kerr.UnknownTopicOrPartition.Code
-	case c.leader(name.index) != broker:
+	case c.leader(broker, name.index) != broker:
 		return nil, kerr.NotLeaderForPartition.Code
+	case c.isStale(broker) && key == kmsg.Produce:
+		return nil, kerr.RequestTimedOut.Code
 	}
 	return p, c.hooked(key, name.topic)
 }
@@ -106,7 +125,7 @@ func (c *Cluster) led(broker int, key kmsg.Key, name partitionName) (*partition,
 func (c *Cluster) coordinated(broker int, key kmsg.Key, id string, producerID int64, epoch int16) (*transaction, int16) {
 	t := c.state.transactions[id]
 	switch {
-	case c.coordinator(id) != broker:
+	case c.coordinator(broker, id) != broker, c.isStale(broker):
 		return nil, kerr.NotCoordinator.Code
 	case t == nil || t.producerID != producerID:
 		return nil, kerr.InvalidProducerIDMapping.Code
@@ -116,27 +135,52 @@ func (c *Cluster) coordinated(broker int, key kmsg.Key, id string, producerID in
 	return t, c.hooked(key, id)
 }
 
-func (c *Cluster) metadata(r *kmsg.MetadataRequest, response *kmsg.MetadataResponse) {
+// controller is not the broker of Cluster.URL.
+const controller = Brokers - 1
+
+func (c *Cluster) metadata(broker int, r *kmsg.MetadataRequest, response *kmsg.MetadataResponse) {
 	response.ClusterID = &c.o.ID
-	for broker := range Brokers {
-		response.Brokers = append(response.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(broker), Host: c.o.Host, Port: c.port(broker)})
+	response.ControllerID = controller
+	var replicas []int32
+	for id := range Brokers + c.o.Down {
+		replicas = append(replicas, int32(id))
+		if id < Brokers {
+			response.Brokers = append(response.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(id), Host: c.o.Host, Port: c.port(id)})
+		}
+	}
+	topics, epoch := c.state.topics, c.starts+int32(c.rotation)
+	if c.isStale(broker) {
+		topics = c.stale.topics
+	} else if c.stale != nil {
+		epoch++
+	}
+	if r.Topics == nil {
+		for name := range topics {
+			r.Topics = append(r.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		}
 	}
 	for _, wanted := range r.Topics {
-		described := kmsg.MetadataResponseTopic{Topic: wanted.Topic, ErrorCode: c.hooked(kmsg.Metadata, *wanted.Topic)}
-		t := c.state.topics[*wanted.Topic]
+		name := *wanted.Topic
+		described := kmsg.MetadataResponseTopic{Topic: &name, ErrorCode: c.hooked(kmsg.Metadata, name), IsInternal: name == internalTopic}
+		t := topics[name]
 		if t == nil {
 			described.ErrorCode = cmp.Or(described.ErrorCode, kerr.UnknownTopicOrPartition.Code)
 		}
 		for i := int32(0); described.ErrorCode == 0 && int(i) < len(t.partitions); i++ {
 			described.Partitions = append(described.Partitions, kmsg.MetadataResponseTopicPartition{
-				Partition: i, Leader: int32(c.leader(i)), LeaderEpoch: c.starts + int32(c.rotation),
+				Partition: i, Leader: int32(c.leader(broker, i)), LeaderEpoch: epoch, Replicas: replicas,
 			})
 		}
 		response.Topics = append(response.Topics, described)
 	}
 }
 
-func (c *Cluster) create(t *kmsg.CreateTopicsRequestTopic) int16 {
+func (c *Cluster) create(broker int, t *kmsg.CreateTopicsRequestTopic) int16 {
+	if broker != controller {
+		return kerr.NotController.Code
+	} else if t.ReplicationFactor > Brokers {
+		return kerr.InvalidReplicationFactor.Code
+	}
 	code := c.hooked(kmsg.CreateTopics, t.Topic)
 	for _, setting := range t.Configs {
 		code = cmp.Or(code, c.hooked(kmsg.CreateTopics, setting.Name))
@@ -150,6 +194,7 @@ func (c *Cluster) create(t *kmsg.CreateTopicsRequestTopic) int16 {
 		c.state.createTopic(t.Topic, max(t.NumPartitions, 1), slices.ContainsFunc(t.Configs, func(s kmsg.CreateTopicsRequestTopicConfig) bool {
 			return s.Name == "cleanup.policy" && *s.Value == "compact"
 		}))
+		c.state.topics[t.Topic].replicas = t.ReplicationFactor
 	}
 	return code
 }
@@ -167,7 +212,7 @@ func (c *Cluster) initProducer(broker int, r *kmsg.InitProducerIDRequest, respon
 	t := c.state.transactions[id]
 	switch response.ErrorCode = c.hooked(kmsg.InitProducerID, id); {
 	case response.ErrorCode != 0:
-	case c.coordinator(id) != broker:
+	case c.coordinator(broker, id) != broker, c.isStale(broker):
 		response.ErrorCode = kerr.NotCoordinator.Code
 	case t != nil && t.partitions != nil:
 		c.state.fence(t)
@@ -235,6 +280,11 @@ func (c *Cluster) store(broker int, id *string, name partitionName, raw []byte, 
 		c.t.Errorf("%v got a malformed batch", name)
 		return kerr.CorruptMessage.Code
 	}
+	if name.topic == internalTopic {
+		return kerr.InvalidTopicException.Code
+	} else if c.refusesTime(e.batch.MaxTimestamp, result) {
+		return kerr.InvalidTimestamp.Code
+	}
 	oversized := func(r kmsg.Record) bool { return c.o.LimitPlain && len(r.Value) > c.o.MaxBytes }
 	if c.o.MaxBytes > 0 && (len(raw) > c.o.MaxBytes || slices.ContainsFunc(e.records, oversized)) {
 		return kerr.MessageTooLarge.Code
@@ -268,6 +318,20 @@ func (c *Cluster) store(broker int, id *string, name partitionName, raw []byte, 
 	result.BaseOffset = p.end
 	p.append(e)
 	return code
+}
+
+// refusesTime checks a timestamp. The bounds that it names overflow as Kafka's do.
+func (c *Cluster) refusesTime(timestamp int64, result *kmsg.ProduceResponseTopicPartition) bool {
+	k := c.clock
+	now := time.Now().Add(k.Ahead).UnixMilli()
+	if timestamp == -1 || k.Before == 0 && k.After == 0 || now-timestamp <= k.Before && timestamp-now <= k.After {
+		return false
+	}
+	if !k.Terse {
+		text := fmt.Sprintf("Timestamp %d of message with offset 0 is out of range. The timestamp should be within [%d, %d]", timestamp, now-k.Before, now+k.After)
+		result.ErrorRecords = []kmsg.ProduceResponseTopicPartitionErrorRecord{{ErrorMessage: &text}}
+	}
+	return true
 }
 
 func decode(raw []byte) (e entry, ok bool) {

@@ -1,6 +1,7 @@
 package kafkatest
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"maps"
@@ -20,6 +21,7 @@ type state struct {
 
 type topic struct {
 	compacted  bool
+	replicas   int16 // that its creator has asked for
 	partitions []partition
 }
 
@@ -73,7 +75,7 @@ func (s *state) clone() *state {
 	c := newState()
 	c.producers = s.producers
 	for name, t := range s.topics {
-		c.topics[name] = &topic{compacted: t.compacted}
+		c.topics[name] = &topic{compacted: t.compacted, replicas: t.replicas}
 		for _, p := range t.partitions {
 			c.topics[name].partitions = append(c.topics[name].partitions, partition{slices.Clone(p.entries), p.end, maps.Clone(p.writers)})
 		}
@@ -198,6 +200,21 @@ func (c *Cluster) Producers() (n int64) {
 // CreateTopic adds an empty topic.
 func (c *Cluster) CreateTopic(name string, partitions int32, compacted bool) {
 	c.locked(func() { c.state.createTopic(name, partitions, compacted) })
+}
+
+// Replicas returns the replication factor with which a client has created a topic, or 0 if it does not exist.
+func (c *Cluster) Replicas(name string) (n int16) {
+	c.locked(func() { n = cmp.Or(c.state.topics[name], new(topic)).replicas })
+	return n
+}
+
+// AppendAt adds another producer's batch with a timestamp to each partition of a topic. Records leaves it out.
+func (c *Cluster) AppendAt(name string, at time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range c.state.topics[name].partitions {
+		c.state.topics[name].partitions[i].append(entry{batch: kmsg.RecordBatch{Magic: 2, ProducerID: -1, NumRecords: 1, MaxTimestamp: at.UnixMilli()}})
+	}
 }
 
 // Compact lets the cleaner remove all that it may from a topic with one record in each batch: aborted and replaced
