@@ -97,9 +97,12 @@ func (k *kafkaCluster) testOversized(t *testing.T, topic string, flags ...string
 	e := newRecipe(t, k.replacements...).startEdge("to-kafka.yaml", flags...)
 	noise := make([]byte, 3*kafkaRequestLimit/2) // which does not compress
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
-	e.post(topic, base64.StdEncoding.EncodeToString(noise))
-	e.producer(topic, strconv.Itoa)(0, count)
-	e.awaitStatus(func(s status) bool { return s.drained() && s.DeadLetters.Messages == 1 })
+	lines := []string{base64.StdEncoding.EncodeToString(noise)}
+	for n := range count {
+		lines = append(lines, strconv.Itoa(n))
+	}
+	e.post(topic, lines...) // to one queue, so that the readings wait behind it
+	e.awaitStatus(status.oneDeadLetter)
 	awaitReadings(t, count, func() []string { return k.readings(t, remote) })
 }
 

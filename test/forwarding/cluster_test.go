@@ -91,6 +91,7 @@ var refusingKinds = []kind{
 	refusing("mqtt311", mqtt311Refusals),
 	refusing("webhook", httpRefusals),
 	refusing("webhook-lines", httpRefusals),
+	refusingKafka(),
 }
 
 // roundKinds send several messages in each round trip to a server that takes single ones.

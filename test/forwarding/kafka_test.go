@@ -53,6 +53,24 @@ func startKafka(mode kafkaMode) startCluster {
 	}
 }
 
+// A closingKafka is a cluster whose brokers close the connection at the produce requests that it refuses.
+type closingKafka struct {
+	*kafkaCluster
+	refuser
+}
+
+// refusingKafka returns the kind of upstream with such a cluster, and transactions. Without those, an unanswered batch of
+// several records is repeated for longer than the model waits.
+func refusingKafka() kind {
+	k := refusing("kafka", []refusal{{name: "close"}})
+	k.start = func(t *testing.T, network *memnet.Network, name, host string) cluster {
+		c := &closingKafka{kafkaCluster: startKafka(kafkaTransactional)(t, network, name, host).(*kafkaCluster)}
+		c.SetCloseRule(func(_, _ int, values [][]byte) bool { return len(values) > 0 && c.judge(values...) != nil })
+		return c
+	}
+	return k
+}
+
 func (c *kafkaCluster) settings(host string) object {
 	c.loads++
 	idempotent := c.mode == kafkaIdempotent || c.mode == kafkaSwitching && c.loads%2 == 0

@@ -46,6 +46,9 @@ func (r *request) sendIdempotent() error {
 		}
 		if status == forward.Unknown && b.sequence != nil {
 			r.retry.unanswered = append(r.retry.unanswered, b)
+			if !r.slots[b.slots[len(b.slots)-1]].FirstCopy { // its messages are reported already
+				b.resends = maxResends - 1
+			}
 		} else {
 			r.session.sequences.release(b)
 		}

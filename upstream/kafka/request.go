@@ -86,8 +86,11 @@ func (r *request) checkOtherPartitions() {
 
 func (r *request) Wait() {}
 
-// Settle implements forward.Request. A partition stores all its records of a request or none, so keys stay in order.
-func (r *request) Settle() forward.Response { return forward.Response{KeyOrder: true} }
+// Settle implements forward.Request. A partition stores all its records of a request or none, so keys stay in order,
+// unless a probe has overtaken them.
+func (r *request) Settle() forward.Response {
+	return forward.Response{KeyOrder: r.first >= r.source.probed}
+}
 
 func (r *request) end() int64 { return r.slots[len(r.slots)-1].Offset + 1 }
 

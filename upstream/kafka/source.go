@@ -17,7 +17,8 @@ type source struct {
 	last     lastCommit
 	reported cursorRecord // of the last transaction whose outcome was lost
 
-	batchBytes int // of records for one partition; halved when a broker finds a batch too large
+	probed     int64 // offset of the furthest probe that was sent outside a transaction
+	batchBytes int   // of records for one partition; halved when a broker finds a batch too large
 }
 
 func (d *Driver) source(key forward.Source) *source {

@@ -78,6 +78,7 @@ func (r *request) probe() error {
 		}
 		return err
 	}
+	r.source.probed = max(r.source.probed, r.slots[0].Offset)
 	// The core remembers the probe's outcome. The retry stays that of the messages before it.
 	defer r.session.keep(r.transfer.Source, r.retry, 0)
 	r.retry = &retry{messages: map[int64]sentMessage{}}

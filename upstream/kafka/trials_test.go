@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -44,7 +45,7 @@ func TestLargeBatchIsSplitOverRequestsAndStoredOnce(t *testing.T) {
 			pad(&ms[i], 10_000)
 		}
 		requests := 0
-		r.SetCloseRule(func(_, size int) bool {
+		r.SetCloseRule(func(_, size int, _ [][]byte) bool {
 			if size >= 1_000_000 {
 				t.Errorf("a request has %d bytes", size)
 			}
@@ -80,7 +81,7 @@ func TestRecordAtWhichTheBrokerClosesIsRejected(t *testing.T) {
 				for _, offset := range c.large {
 					pad(&ms[offset], c.limit)
 				}
-				r.SetCloseRule(func(_, size int) bool { return size > c.limit })
+				r.SetCloseRule(func(_, size int, _ [][]byte) bool { return size > c.limit })
 				d := r.startNew(o)
 				rejected, rest := deliverFor(t, d, ms, 2*time.Minute)
 				if !slices.Equal(rejected, c.large) || len(rest) > 0 {
@@ -96,12 +97,30 @@ func TestRecordAtWhichTheBrokerClosesIsRejected(t *testing.T) {
 	}
 }
 
+func TestProbeThatChangesTheOrderIsReported(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		r, ms := newRigWith(t, kafkatest.Options{}), forwardtest.Spooled(0, 2)
+		pad(&ms[0], requestLimit)
+		probed := false
+		r.SetCloseRule(func(_, size int, values [][]byte) bool {
+			probed = probed || len(values) > 0 && size < requestLimit
+			return size > requestLimit && !probed
+		})
+		d := r.startIdempotent()
+		deliverFor(t, d, ms, time.Minute)
+		r.requireBodies("orders", ms[1:], ms[:1])
+		if ranges := d.Stats().Ranges; len(ranges) != 1 || ranges[0].Cause != forward.CauseReordered {
+			t.Errorf("reported %+v", ranges)
+		}
+	})
+}
+
 func TestClosesOfAnOutageRejectNothing(t *testing.T) {
 	for name, rule := range map[string]kafkatest.CloseRule{
-		"all brokers":       func(int, int) bool { return true },
-		"first broker":      func(broker, _ int) bool { return broker == 0 },
-		"second broker":     func(broker, _ int) bool { return broker == 1 },
-		"all with a record": func(_, size int) bool { return size > 100 },
+		"all brokers":       func(int, int, [][]byte) bool { return true },
+		"first broker":      func(broker, _ int, _ [][]byte) bool { return broker == 0 },
+		"second broker":     func(broker, _ int, _ [][]byte) bool { return broker == 1 },
+		"all with a record": func(_, _ int, values [][]byte) bool { return len(values) > 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBothModes(t, func(t *testing.T, o Options) {

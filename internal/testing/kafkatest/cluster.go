@@ -38,8 +38,8 @@ type Options struct {
 // A Hook returns the error code for a request, or 0. name is a topic, a setting of a new topic, or a transactional id.
 type Hook func(key kmsg.Key, name string) int16
 
-// A CloseRule reports whether a broker closes the connection at a produce request of a size.
-type CloseRule func(broker, size int) bool
+// A CloseRule reports whether a broker closes the connection at a produce request, given its size and its records' values.
+type CloseRule func(broker, size int, values [][]byte) bool
 
 // A Clock is the brokers' time, and the timestamps that they accept.
 type Clock struct {
@@ -238,7 +238,20 @@ func (c *Cluster) serve(broker int, conn net.Conn) {
 func (c *Cluster) closesAt(broker int, request kmsg.Request, size int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return request.Key() == kmsg.Produce.Int16() && c.closes != nil && c.closes(broker, size)
+	produce, ok := request.(*kmsg.ProduceRequest)
+	if !ok || c.closes == nil {
+		return false
+	}
+	var values [][]byte
+	for _, t := range produce.Topics {
+		for _, p := range t.Partitions {
+			e, _ := decode(p.Records)
+			for _, r := range e.records {
+				values = append(values, r.Value)
+			}
+		}
+	}
+	return c.closes(broker, size, values)
 }
 
 // readFrame returns a request or a response with its length.
