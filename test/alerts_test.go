@@ -23,7 +23,7 @@ import (
 var notices = []string{
 	// Of a process.
 	"backlog-paced", "broker-away", "command-unclaimed", "database-encoding", "deduplication-window-short", "downlink-repeats", "file-order-guessed",
-	"group-dead-letters", "mqtt-commands-at-risk", "mqtt-downgraded", "mqtt-retained-refused",
+	"group-dead-letters", "input-limit-reached", "mqtt-commands-at-risk", "mqtt-downgraded", "mqtt-retained-refused",
 	"secret-padded", "small-batches", "standby", "token-unused", "unread-kept", "upstream-at-least-once", "upstream-quota",
 	// In the list of edges.
 	"budget-low", "config-behind", "never-reported", "rate-limited", "revoked", "rolled-back", "stopped",
