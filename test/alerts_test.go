@@ -22,7 +22,7 @@ import (
 // notices need no action, so they raise no alert. Every other code must raise exactly one.
 var notices = []string{
 	// Of a process.
-	"backlog-paced", "broker-away", "command-unclaimed", "database-encoding", "deduplication-window-short", "downlink-repeats", "file-order-guessed",
+	"backlog-paced", "broker-away", "ca-left-out", "command-unclaimed", "database-encoding", "deduplication-window-short", "downlink-repeats", "file-order-guessed",
 	"group-dead-letters", "input-limit-reached", "mqtt-commands-at-risk", "mqtt-downgraded", "mqtt-retained-refused",
 	"secret-padded", "small-batches", "standby", "token-unused", "unread-kept", "upstream-at-least-once", "upstream-quota",
 	// In the list of edges.

@@ -5,13 +5,13 @@ import (
 	"math"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/kafkatest"
 	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
@@ -98,7 +98,7 @@ func TestRefusedTimeWithoutASubstituteIsLeftOut(t *testing.T) {
 
 func TestHostWithoutADateFollowsTheNewestRecord(t *testing.T) {
 	for _, o := range []Options{{}, {NoTransactions: true}} {
-		synctest.Test(t, func(t *testing.T) { // its clock begins in 2000
+		fixture.BubbleWithoutDate(t, func(t *testing.T) {
 			r, ms := newRigWith(t, kafkatest.Options{}), forwardtest.Spooled(0, 4)
 			d := r.startNew(o)
 			r.AppendAt("orders", time.Unix(60, 0)) // from another host without a date
