@@ -175,7 +175,7 @@ func TestLaterWriteWaitsForARetryInFlight(t *testing.T) {
 			return false
 		}
 		var retrying sync.WaitGroup
-		retrying.Go(func() { retry(t, d, ms[0], true) })
+		retrying.Go(func() { _ = retry(t, d, ms[0], true) }) // the writes show its outcome
 		synctest.Wait()
 		deliver(t, d, ms[2:])
 		retrying.Wait()
