@@ -51,6 +51,7 @@ func newRig(t *testing.T) *rig {
 func newRigWith(t *testing.T, o kafkatest.Options) *rig {
 	network := memnet.New()
 	o.ID = "cluster"
+	o.ZooKeeper = true
 	o.Topics = []string{"orders"}
 	return &rig{kafkatest.Start(t, network, o), t, network}
 }

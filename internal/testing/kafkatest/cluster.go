@@ -33,6 +33,8 @@ type Options struct {
 	Throttle time.Duration
 	// Down is the number of further brokers, which hold replicas of each topic but do not run. As with ZooKeeper, they get no new ones.
 	Down int
+	// ZooKeeper means that only the controller creates topics. Otherwise any broker passes the request on.
+	ZooKeeper bool
 }
 
 // A Hook returns the error code for a request, or 0. name is a topic, a setting of a new topic, or a transactional id.

@@ -176,7 +176,7 @@ func (c *Cluster) metadata(broker int, r *kmsg.MetadataRequest, response *kmsg.M
 }
 
 func (c *Cluster) create(broker int, t *kmsg.CreateTopicsRequestTopic) int16 {
-	if broker != controller {
+	if c.o.ZooKeeper && broker != controller {
 		return kerr.NotController.Code
 	} else if t.ReplicationFactor > Brokers {
 		return kerr.InvalidReplicationFactor.Code
