@@ -36,7 +36,7 @@ type client struct {
 	secrets *strings.Replacer // masks them in text from the server
 
 	allowance *link.Allowance[forward.Source]
-	responded atomic.Bool // the server has had the chance to tell its time
+	clock     atomic.Pointer[serverClock] // nil until the server has had the chance to tell its time
 }
 
 func newClient(o *Options, u *httpforward.URL, conns *pool) (*client, error) {
@@ -176,8 +176,8 @@ func (c *client) do(ctx context.Context, call call) (r *response, sent int, err 
 func (c *client) noteDate(h http.Header, took time.Duration) {
 	if date, err := time.Parse(http.TimeFormat, h.Get("Date")); err == nil && h.Get("Age") == "" {
 		c.pool.link.NoteTime(date, took)
+		c.clock.Store(&serverClock{date, time.Now()})
 	}
-	c.responded.Store(true)
 }
 
 // exchange makes one request, and gives a slow server more time for the next.

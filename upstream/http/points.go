@@ -19,16 +19,22 @@ import (
 
 var errTimeAsked = fmt.Errorf("%w, now that the server has been asked for the time", forward.ErrRestart)
 
-// acceptedAt returns when the first sidecar accepted a message, in Unix milliseconds, or 0 if its date is not known.
+// A serverClock is the date of a server's last response. It is zero if the server has told none.
+type serverClock struct{ date, received time.Time }
+
+// isBefore reports whether a time lies in the server's future, and so comes from a wrong clock.
+func (c *serverClock) isBefore(t time.Time) bool {
+	return !c.date.IsZero() && t.Sub(c.date) > time.Since(c.received)+clock.Tolerance
+}
+
+// acceptedAt returns when the first sidecar accepted a message, in Unix milliseconds. If this is that sidecar, InfluxDB's clock
+// overrules its own. Another sidecar's does not, since either may be wrong.
 func (p *publisher) acceptedAt(m *message.Message) int64 {
 	if told := property(m, httpprops.RelayTime); told != "" {
 		millis, _ := strconv.ParseInt(told, 10, 64) // anything else is no date
 		return millis
 	}
-	if m.CorrectedBornTime() > m.CorrectedStoreTime()+clock.Tolerance.Milliseconds() { // by the wrong clock of another host
-		return 0
-	}
-	if p.t.Dates == nil {
+	if p.t.Dates == nil || p.d.url.Input {
 		return m.CorrectedBornTime()
 	}
 	return p.t.Dates.BornAtUpstream(m)
@@ -52,12 +58,12 @@ func (r *request) datePoints(m *message.Message, u *url.URL, encoding string, bo
 	// The offset stands for the microseconds, which keeps the requests of one millisecond apart.
 	at := time.UnixMilli(r.acceptedAt(m)).Add(time.Duration(m.QueueOffset%1000) * time.Microsecond)
 	dated := httpapi.DatePoints(strings.ToLower(encoding), body, at, precision)
-	switch {
+	switch server := r.d.client.clock.Load(); {
 	case dated == nil:
 		return body, nil
-	case !r.d.client.responded.Load():
+	case server == nil:
 		return nil, r.askTime(u)
-	case !clock.IsSet(at):
+	case !clock.IsSet(at), server.isBefore(at):
 		return body, nil
 	}
 	r.dated = true
@@ -71,6 +77,6 @@ func (r *request) askTime(u *url.URL) error {
 		return err
 	}
 	r.d.client.serverResponds(r.ctx, u.Host)
-	r.d.client.responded.Store(true) // or it never will to that request
+	r.d.client.clock.CompareAndSwap(nil, new(serverClock)) // it is not asked again
 	return errTimeAsked
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -26,12 +27,13 @@ func TestRelayedPointsGetTheTimeOfTheFirstSidecar(t *testing.T) {
 		change func(*message.Message)
 		want   string
 	}{
-		"as accepted":       {func(*message.Message) {}, "t v=0 1800000000123000000 t v=1 1800000000123001000"},
-		"corrected":         {func(m *message.Message) { m.BornShift = -1000 }, "t v=0 1799999999123000000 t v=1 1799999999123001000"},
-		"by an earlier hop": {func(m *message.Message) { m.SetProperty(httpprops.RelayTime, "1799000000000") }, "t v=0 1799000000000000000 t v=1 1799000000000001000"},
-		"unknown there":     {func(m *message.Message) { m.SetProperty(httpprops.RelayTime, "0") }, "t v=0 t v=1"},
-		"in the future":     {func(m *message.Message) { m.BornTimestamp += 3600_000 }, "t v=0 t v=1"},
-		"in 1970":           {func(m *message.Message) { m.BornTimestamp = 5000 }, "t v=0 t v=1"},
+		"as accepted":              {func(*message.Message) {}, "t v=0 1800000000123000000 t v=1 1800000000123001000"},
+		"corrected":                {func(m *message.Message) { m.BornShift = -1000 }, "t v=0 1799999999123000000 t v=1 1799999999123001000"},
+		"by an earlier hop":        {func(m *message.Message) { m.SetProperty(httpprops.RelayTime, "1799000000000") }, "t v=0 1799000000000000000 t v=1 1799000000000001000"},
+		"unknown there":            {func(m *message.Message) { m.SetProperty(httpprops.RelayTime, "0") }, "t v=0 t v=1"},
+		"in the future":            {func(m *message.Message) { m.BornTimestamp = fixture.Date.Add(time.Hour).UnixMilli() }, "t v=0 t v=1"},
+		"at a core that is behind": {func(m *message.Message) { m.StoreTimestamp -= 3600_000 }, "t v=0 1800000000123000000 t v=1 1800000000123001000"},
+		"in 1970":                  {func(m *message.Message) { m.BornTimestamp = 5000 }, "t v=0 t v=1"},
 	} {
 		fixture.Bubble(t, func(t *testing.T) {
 			s, ms := newServer(t, respondWith(http.StatusNoContent)), untimedPoints(2)
@@ -49,10 +51,18 @@ func TestRelayedPointsGetTheTimeOfTheFirstSidecar(t *testing.T) {
 	}
 }
 
+// A contradiction is an upstream whose clock is an hour ahead.
+type contradiction struct{}
+
+func (contradiction) BornAtUpstream(m *message.Message) int64 { return m.BornTimestamp + 3600_000 }
+
 func TestAnotherSidecarLearnsWhenAWriteWasAccepted(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		s := newServer(t, nil)
-		deliver(t, s.driver(Options{URL: inputPath}), untimedPoints(1))
+		b := forwardtest.Orders(0, untimedPoints(1))
+		b.Dates = contradiction{}
+		_, err := forwardtest.Send(t.Context(), s.driver(Options{URL: inputPath}), b)
+		must(t, err)
 		all := s.received()
 		if last := all[len(all)-1]; last.body != "t v=0" || last.URL.Query().Get("property."+httpprops.RelayTime) != "1800000000123" {
 			t.Errorf("got %q at %s", last.body, last.URL)

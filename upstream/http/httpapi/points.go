@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
 	"net/url"
 	"strconv"
@@ -66,20 +67,31 @@ func firstLine(text []byte) (l line) {
 	return l
 }
 
-// precisions has the names of InfluxDB 1 to 3. Version 3 recognizes nanoseconds by their size.
-var precisions = map[string]time.Duration{
-	"": time.Nanosecond, "n": time.Nanosecond, "ns": time.Nanosecond, "nanosecond": time.Nanosecond, "auto": time.Nanosecond,
-	"u": time.Microsecond, "us": time.Microsecond, "microsecond": time.Microsecond,
-	"ms": time.Millisecond, "millisecond": time.Millisecond,
-	"s": time.Second, "second": time.Second, "m": time.Minute, "h": time.Hour,
-}
+// The names of precisions in each version of the API. Version 1 takes those of the others for nanoseconds, unless a later
+// server provides it. Version 3 recognizes nanoseconds by their size.
+var (
+	precisions1 = map[string]time.Duration{
+		"": time.Nanosecond, "n": time.Nanosecond, "ns": time.Nanosecond,
+		"u": time.Microsecond, "ms": time.Millisecond, "s": time.Second, "m": time.Minute, "h": time.Hour,
+	}
+	precisions2 = map[string]time.Duration{
+		"": time.Nanosecond, "ns": time.Nanosecond, "us": time.Microsecond, "ms": time.Millisecond, "s": time.Second,
+	}
+	precisions3 = map[string]time.Duration{
+		"auto": time.Nanosecond, "nanosecond": time.Nanosecond, "microsecond": time.Microsecond, "millisecond": time.Millisecond, "second": time.Second,
+	}
+)
 
 // Precision returns the unit of timestamps in a write to InfluxDB. It returns 0 for an unknown unit, and for any other URL.
 func Precision(u *url.URL) time.Duration {
 	if !isInfluxWrite(&Request{URL: u}) {
 		return 0
 	}
-	return precisions[u.Query().Get("precision")]
+	name := u.Query().Get("precision")
+	if influxPath.MatchString(u.Path) {
+		return cmp.Or(precisions2[name], precisions3[name])
+	}
+	return precisions1[name]
 }
 
 // DatePoints returns a body in which the points without a timestamp have one, in the same Content-Encoding. It returns nil if

@@ -39,6 +39,8 @@ func TestTimestampHasThePrecisionOfItsRequest(t *testing.T) {
 		"/api/v2/write?bucket=a&precision=ms":    "1800000000123",
 		"/api/v3/write_lp?db=a&precision=auto":   "1800000000123456000",
 		"/api/v3/write_lp?db=a&precision=second": "1800000000",
+		"/api/v2/write?bucket=a&precision=us":    "1800000000123456",
+		"/write?db=a&precision=us":               "",
 		"/write?db=a&precision=fortnight":        "",
 		"/write":                                 "",
 	} {
