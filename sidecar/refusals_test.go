@@ -366,7 +366,7 @@ func TestLeftoverOfABatchIsNotTemplatedAgain(t *testing.T) {
 		server.setBroken(false)
 		letters := sure(edge.sidecar.router.Letters.Replay(deadletters.Selection{}))
 		time.Sleep(time.Second)
-		server.setBroken(false) // its lock orders the read
+		server.setBroken(false)       // its lock orders the read
 		at := fixture.Date.UnixNano() // the points keep the times that they had in the batch
 		if len(letters) != 1 || last != fmt.Sprintf("t v=1 %d\nt v=bad %d\nt v=3 %d\n", at, at+1000, at+2000) || edge.letterBodies() != "" {
 			t.Errorf("%+v are replayed as %q", letters, last)

@@ -29,13 +29,26 @@ var mqttLimits = []limit{
 	{"MQTT topic alias", 32, "^DISCONNECT 0x94", func(t *testing.T, s server, n int) string {
 		return session(t, s, "c", publish5("t", binary.BigEndian.AppendUint16([]byte{0x23}, uint16(n)), 1))
 	}},
-	{"MQTT subscriptions of a session", 512, "^SUBACK 0x97", func(t *testing.T, s server, n int) string {
-		content := []byte{0, 1, 0} // packet id, no properties
-		for i := range n {
-			content = append(append(content, mqttString(fmt.Sprint("f/", i))...), 0)
+	{"MQTT subscriptions of a session", 20_000, "^SUBACK 0x97", func(t *testing.T, s server, n int) string {
+		const perPacket = 500
+		var packets [][]byte
+		for from := 0; from < n; from += perPacket {
+			packets = append(packets, subscribe5(from, min(from+perPacket, n)))
 		}
-		return session(t, s, "c", mqttPacket(0x82, content))
+		return session(t, s, "c", packets...)
 	}},
+	{"MQTT filters of a packet", 20_000, "^DISCONNECT 0x95", func(t *testing.T, s server, n int) string {
+		return session(t, s, "c", subscribe5(0, n))
+	}},
+}
+
+// subscribe5 returns a SUBSCRIBE of MQTT 5 for the filters with the numbers in [from, to).
+func subscribe5(from, to int) []byte {
+	content := []byte{0, 1, 0} // packet id, no properties
+	for i := from; i < to; i++ {
+		content = append(append(content, mqttString(fmt.Sprint("f/", i))...), 0)
+	}
+	return mqttPacket(0x82, content)
 }
 
 func mqttString(s string) []byte {
@@ -51,13 +64,13 @@ func publish5(topic string, properties []byte, size int) []byte {
 	return mqttPacket(0x32, slices.Concat(mqttString(topic), []byte{0, 1}, binary.AppendUvarint(nil, uint64(len(properties))), properties, make([]byte, size)))
 }
 
-// session connects with MQTT 5, sends one packet, and returns the first response with a failure code.
-func session(t *testing.T, s server, id string, packet []byte) string {
+// session connects with MQTT 5, sends packets, and returns the first response with a failure code.
+func session(t *testing.T, s server, id string, packets ...[]byte) string {
 	conn := dial(t, s.mqtt)
 	defer func() { _ = conn.Close() }()
-	send(t, conn, append(connect5(id), packet...))
+	send(t, conn, append(connect5(id), slices.Concat(packets...)...))
 	in := bufio.NewReader(conn)
-	for range 2 {
+	for range 1 + len(packets) {
 		name, code, err := readReason(in)
 		if err != nil {
 			return ended(err)
