@@ -111,6 +111,8 @@ func (s *staging) recycle() {
 	s.reset()
 	if pool := s.poolFor(s.peak); pool != nil {
 		pool.Put(s)
+	} else {
+		s.batch = spool.Batch{} // a stale pointer to s must not keep it while the next large request allocates
 	}
 }
 

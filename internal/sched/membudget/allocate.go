@@ -17,12 +17,13 @@ var allocating sync.Mutex
 //
 // The Go runtime starts a collection only after an allocation has passed its memory limit, so a
 // large one exceeds the limit by its whole size while garbage is still resident. Allocate collects
-// first in that case.
+// first in that case. It does so twice if need be: garbage outlives one collection if it is in a
+// sync.Pool, or if a preempted goroutine, whose frame is scanned conservatively, has just used it.
 func Allocate(size int, allocate func()) {
 	if size >= largeAllocation {
 		allocating.Lock()
 		defer allocating.Unlock()
-		if headroom() < int64(size) {
+		for collections := 0; collections < 2 && headroom() < int64(size); collections++ {
 			runtime.GC()
 		}
 	}

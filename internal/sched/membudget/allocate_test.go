@@ -4,6 +4,7 @@ import (
 	"math"
 	"runtime"
 	"runtime/debug"
+	"sync"
 	"testing"
 	"weak"
 )
@@ -29,4 +30,21 @@ func TestLargeAllocationCollectsFirstOnlyWithoutHeadroom(t *testing.T) {
 			t.Errorf("%d bytes were not allocated", tt.size)
 		}
 	}
+}
+
+func TestLargeAllocationCollectsGarbageThatOutlivesOneCollection(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
+	runtime.GC()
+	debug.SetMemoryLimit(math.MaxInt64 - headroom() + 128*mib)
+	var pool sync.Pool
+	buffer := new([32 * mib]byte)
+	garbage := weak.Make(buffer)
+	pool.Put(buffer)
+	Allocate(112*mib, func() {
+		if garbage.Value() != nil {
+			t.Error("the garbage is still there")
+		}
+	})
+	runtime.KeepAlive(&pool)
 }
