@@ -82,7 +82,7 @@ func (c *ringCheck) admit(dst []byte, from int, topic string) ([]byte, error) {
 // forwards reports whether a message would go to an upstream, if only in a fail-over.
 func (c *ringCheck) forwards(to, topic string, props []byte) bool {
 	for name := range *c.hops.Load() {
-		if course, ok := c.s.router.Lanes.Course(name, topic); ok && slices.Contains(course.Upstreams, to) && course.Wants(props) {
+		if course, ok := c.s.router.Lanes.Course(name, topic); ok && slices.Contains(course.Upstreams, to) && course.MayWant(props) {
 			return true
 		}
 	}

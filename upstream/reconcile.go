@@ -79,7 +79,7 @@ func (r *Router) excuses(c spool.CursorInfo, course lanes.Course) (func(*message
 		if parked[m.QueueOffset] {
 			return edge.Parked
 		}
-		if !course.Wants(m.Properties) || r.role.Sidecar != nil && r.role.Sidecar.Expired(m) {
+		if !course.Wants(m) || r.role.Sidecar != nil && r.role.Sidecar.Expired(m) {
 			return edge.Filtered
 		}
 		for i := range bundles {

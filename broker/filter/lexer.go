@@ -3,6 +3,8 @@ package filter
 import (
 	"strings"
 	"unicode/utf8"
+
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 )
 
 // A tokenKind is what a token is; keywords and operators are their own kind.
@@ -11,6 +13,7 @@ type tokenKind string
 const (
 	tokenEnd     tokenKind = "the end"
 	tokenName    tokenKind = "a property"
+	tokenField   tokenKind = "a field"
 	tokenText    tokenKind = "a text"
 	tokenInteger tokenKind = "an integer"
 	tokenDecimal tokenKind = "a decimal number"
@@ -33,8 +36,9 @@ type token struct {
 
 // A lexer cuts an expression into tokens.
 type lexer struct {
-	sql string
-	at  int
+	sql    string
+	at     int
+	fields bool // body.PATH is a token
 }
 
 func (l *lexer) next() (token, error) {
@@ -46,6 +50,14 @@ func (l *lexer) next() (token, error) {
 	switch {
 	case rest == "":
 		t.kind = tokenEnd
+		return t, nil
+	case l.fields && strings.HasPrefix(rest, bodyfield.Prefix):
+		path := bodyfield.LeadingPath(rest[len(bodyfield.Prefix):])
+		t.kind, t.text = tokenField, bodyfield.Prefix+string(path)
+		l.at += len(t.text)
+		if path == "" || strings.HasPrefix(l.sql[l.at:], "[") {
+			return t, l.fail(t.at, "want a field such as body.probes.0.celsius")
+		}
 		return t, nil
 	case isLetter(rest[0]):
 		t.text = rest[:span(rest, func(c byte) bool { return isLetter(c) || isDigit(c) })]

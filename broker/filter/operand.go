@@ -48,6 +48,13 @@ func (p *parser) condition(o operand) (operand, error) {
 	case condition, truth:
 		return o, nil
 	case property:
+		if p.program.nodes[o.node].op == opField { // it can be a JSON boolean
+			isTrue, err := p.add(node{op: opConstant, value: truthOf(true)}, truth, operand{at: o.at})
+			if err != nil {
+				return o, err
+			}
+			return p.add(node{op: opEqual, a: o.node, b: isTrue.node}, condition, o, isTrue)
+		}
 		return p.add(node{op: opCast, a: o.node}, condition, o)
 	}
 	return o, p.fail(o.at, "this is neither true nor false")
@@ -97,6 +104,9 @@ func (p *parser) primary() (o operand, err error) {
 	case tokenName:
 		n.op, sort = opProperty, property
 		n.b, err = p.name(t)
+	case tokenField:
+		n.op, sort = opField, property
+		n.b, err = p.field(t)
 	case tokenText:
 		n.value = value{kind: text, text: []byte(t.text)}
 	case tokenInteger:

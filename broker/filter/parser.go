@@ -45,8 +45,11 @@ type parser struct {
 }
 
 // Parse compiles an SQL92 expression. The error is a *SyntaxError.
-func Parse(sql string) (*Program, error) {
-	p := parser{lexer: lexer{sql: sql}, program: &Program{}}
+func Parse(sql string) (*Program, error) { return parse(lexer{sql: sql}) }
+
+func parse(l lexer) (*Program, error) {
+	sql := l.sql
+	p := parser{lexer: l, program: &Program{}}
 	if len(sql) > maxText {
 		return nil, p.fail(maxText, fmt.Sprintf("it has %d bytes, at most %d are allowed", len(sql), maxText))
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"unsafe"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
@@ -13,6 +14,7 @@ type Program struct {
 	nodes []node
 	root  int32
 	names []string // of the properties that it looks at
+	paths []bodyfield.Path
 }
 
 // size is about how many bytes a program takes that was made of so much text.
@@ -22,7 +24,7 @@ func (p *Program) size(text int) int { return len(p.nodes)*int(unsafe.Sizeof(nod
 type node struct {
 	op    op
 	not   bool  // the opposite of an opIn, opContains …
-	a, b  int32 // operands; b of an opProperty is its number
+	a, b  int32 // operands; b of an opProperty or opField is its number
 	next  int32 // the next operand of an opAnd or opOr, 0 after the last
 	value value // of an opConstant, or what to look for
 	list  map[string]struct{}
@@ -33,6 +35,7 @@ type op uint8
 const (
 	opConstant op = iota
 	opProperty
+	opField
 	opCast // of a property, which is a text and so never TRUE
 	opNegate
 	opNot
@@ -54,6 +57,7 @@ const (
 type evaluation struct {
 	*Program
 	properties []byte
+	fields     []bodyfield.Value
 	found      [maxNames]struct{ from, to uint16 } // of values in properties
 }
 
@@ -78,11 +82,13 @@ func verdictOf(b bool) verdict {
 // text. It allocates nothing, but for numbers of more than 32 characters.
 func (p *Program) Match(properties []byte) bool { return p.evaluate(properties) == yes }
 
-func (p *Program) evaluate(properties []byte) verdict {
+func (p *Program) evaluate(properties []byte) verdict { return p.evaluateWith(properties, nil) }
+
+func (p *Program) evaluateWith(properties []byte, fields []bodyfield.Value) verdict {
 	if len(properties) > message.MaxPropertiesLen {
 		return invalid
 	}
-	e := evaluation{Program: p, properties: properties}
+	e := evaluation{Program: p, properties: properties, fields: fields}
 	e.find()
 	return e.condition(p.root)
 }
@@ -148,6 +154,9 @@ func (e *evaluation) condition(index int32) verdict {
 	if b.kind == failed {
 		return invalid
 	}
+	if a.field || b.field {
+		return n.compareField(a, b)
+	}
 	return n.compare(&a, &b)
 }
 
@@ -177,6 +186,8 @@ func (e *evaluation) value(index int32) value {
 			return value{kind: text, text: e.properties[found.from:found.to]}
 		}
 		return value{}
+	case opField:
+		return fieldValue(e.fields[n.b])
 	case opNegate:
 		v := e.value(n.a)
 		return v.negated()

@@ -11,6 +11,7 @@ import (
 // A value is what a part of an expression is for one message. The zero value is NULL.
 type value struct {
 	kind   kind
+	field  bool  // it comes from the body
 	number int64 // of integer and long; 1 is TRUE; the bits of a double
 	text   []byte
 }
@@ -52,7 +53,7 @@ func (v *value) negated() value {
 	case failed:
 		return *v
 	case integer, long:
-		return value{kind: v.kind, number: -v.number}
+		return value{kind: v.kind, field: v.field, number: -v.number}
 	case double:
 		return floatValue(-v.float())
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/filter"
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/http/httpapi"
 	"github.com/sluicemq/sluice/upstream/template"
@@ -32,7 +33,7 @@ type Rule struct {
 
 	// Template of the topic's name upstream.
 	Rename string `koanf:"rename"`
-	// SQL92 expression over properties. Only matching messages are forwarded.
+	// SQL92 expression over properties, and fields of a JSON body as `body.PATH`. Only matching messages are forwarded.
 	Filter string `koanf:"filter"`
 	// Properties to set, each as `name=template`.
 	Set []string `koanf:"set" format:"template"`
@@ -72,7 +73,7 @@ func (e *FieldError) Unwrap() error { return e.Err }
 // Compile parses r. Each error is a *FieldError.
 func (r Rule) Compile() (c Compiled, err error) {
 	if r.Filter != "" {
-		if c.Selector, err = filter.Parse(r.Filter); err != nil {
+		if c.Selector, err = filter.ParseWithFields(r.Filter); err != nil {
 			return c, &FieldError{"filter", err}
 		}
 	}
@@ -94,12 +95,17 @@ func (r Rule) Compile() (c Compiled, err error) {
 	return c, err
 }
 
-// Selects reports whether the filter lets a message with these properties pass.
-func (c *Compiled) Selects(properties []byte) bool {
+// Selects reports whether the filter lets a message with these properties and this body pass.
+func (c *Compiled) Selects(properties []byte, body bodyfield.Body) bool {
 	if c.seriesFilter != "" {
 		properties = c.withSeries(properties)
 	}
-	return c.Selector == nil || c.Selector.Match(properties)
+	return c.Selector == nil || c.Selector.MatchWithBody(properties, body)
+}
+
+// MaySelect is Selects for a message whose body is not known.
+func (c *Compiled) MaySelect(properties []byte) bool {
+	return c.Selector != nil && c.Selector.ReadsBody() || c.Selects(properties, bodyfield.Body{})
 }
 
 // withSeries returns the properties that the filter may use, including PropertySeries. It leaves out the others,
@@ -128,7 +134,7 @@ func (c *Compiled) NameOf(topic string) (string, error) {
 	if c.rename == nil {
 		return topic, nil
 	}
-	name := string(c.rename.AppendTo(nil, &message.Message{Topic: topic}))
+	name := string(c.rename.AppendTo(nil, &message.Message{Topic: topic}, template.BodyFields{}))
 	if err := message.ValidateTopic(name); err != nil {
 		return "", &FieldError{"rename", err}
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -27,7 +28,7 @@ func TestFilterSeesTheSeries(t *testing.T) {
 		{"POST /v1/logs", PropertySeries, "/v1/traces", false},
 	} {
 		properties := message.AppendProperty(message.AppendProperty(nil, httpprops.RelayRequest, m.request), m.name, m.value)
-		if c.Selects(properties) != m.want {
+		if c.Selects(properties, bodyfield.Body{}) != m.want {
 			t.Errorf("case %d, %q: want %t", i, m.request, m.want)
 		}
 	}

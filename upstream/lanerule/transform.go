@@ -1,11 +1,14 @@
 package lanerule
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -23,6 +26,7 @@ type Transform struct {
 	without map[string]bool // properties that are removed, or set anew
 	set     []pairTemplate
 	body    template.Template
+	paths   []bodyfield.Path // that the templates name
 }
 
 // A pairTemplate makes the name and value of one property.
@@ -48,6 +52,9 @@ func newTransform(r Rule) (t *Transform, err error) {
 		}
 	}
 	if t.body, err = template.Parse(r.Body); err != nil {
+		return nil, &FieldError{"body", err}
+	}
+	if err := t.addPaths(t.body); err != nil {
 		return nil, &FieldError{"body", err}
 	}
 	if t.body != nil { // the producer's type is that of another body
@@ -82,7 +89,17 @@ func (t *Transform) addPair(pair string) error {
 		return fmt.Errorf("%s: a property cannot hold {body}", name)
 	}
 	t.set = append(t.set, pairTemplate{slices.Concat(template.Literal(name+"\x01"), value, template.Literal("\x02")), len(name) + 2})
-	return t.takeOff(name)
+	return cmp.Or(t.addPaths(value), t.takeOff(name))
+}
+
+func (t *Transform) addPaths(from template.Template) error {
+	t.paths = append(t.paths, from.BodyPaths()...)
+	slices.Sort(t.paths)
+	t.paths = slices.Compact(t.paths)
+	if len(t.paths) > bodyfield.MaxPaths {
+		return fmt.Errorf("the route's templates name more than %d fields", bodyfield.MaxPaths)
+	}
+	return nil
 }
 
 // SetEdge calls template.Template.SetEdge for all templates.
@@ -101,9 +118,14 @@ var ErrNoMemory = errors.New("no memory for the output of the route's template")
 
 // Apply changes m, whose new parts are appended to room unless they are large. Before it makes a body, it asks reserve for
 // that many bytes, unless reserve is nil. Each error but ErrNoMemory is permanent for the message.
-func (t *Transform) Apply(room []byte, m *message.Message, reserve func(bytes int) bool) (_ []byte, err error) {
+func (t *Transform) Apply(room []byte, m *message.Message, reserve func(size int) bool) (_ []byte, err error) {
+	fields := template.BodyFields{Paths: t.paths}
+	if len(t.paths) > 0 {
+		fields.Values = make([]bodyfield.Value, len(t.paths))
+		bodyfield.Of(m).Read(fields.Paths, fields.Values)
+	}
 	if _, ready := message.Property(m.Properties, httpprops.Leftover); t.body != nil && !ready {
-		if room, err = t.applyBody(room, m, reserve); err != nil {
+		if room, err = t.applyBody(room, m, fields, reserve); err != nil {
 			return room, err
 		}
 	}
@@ -112,14 +134,18 @@ func (t *Transform) Apply(room []byte, m *message.Message, reserve func(bytes in
 	at := len(room)
 	room = append(room, message.AppendPropertiesIf(room[at:], m.Properties, func(name []byte) bool { return !t.without[string(name)] })...)
 	for _, pair := range t.set {
-		size := pair.Size(m, message.MaxPropertiesLen)
+		size := pair.Size(m, fields, message.MaxPropertiesLen)
 		if size == pair.emptyLen { // it has no value
 			continue
 		}
 		if len(room)-at+size > message.MaxPropertiesLen {
 			return room[:at], errLongProperties
 		}
-		room = pair.AppendTo(room, m)
+		end := len(room)
+		room = pair.AppendTo(room, m, fields)
+		if len(t.paths) > 0 && bytes.ContainsAny(room[end+pair.emptyLen-1:len(room)-1], "\x01\x02") { // a field must not add properties
+			room = room[:end]
+		}
 	}
 	m.Properties = slices.Clip(room[at:])
 	if len(m.Properties) > message.MaxPropertiesLen {
@@ -130,7 +156,7 @@ func (t *Transform) Apply(room []byte, m *message.Message, reserve func(bytes in
 
 var errLongProperties = fmt.Errorf("the route's templates make more than %d bytes of properties", message.MaxPropertiesLen)
 
-func (t *Transform) applyBody(room []byte, m *message.Message, reserve func(bytes int) bool) (_ []byte, err error) {
+func (t *Transform) applyBody(room []byte, m *message.Message, fields template.BodyFields, reserve func(size int) bool) (_ []byte, err error) {
 	if encoding, ok := message.Property(m.Properties, httpprops.ContentEncoding); ok {
 		return room, fmt.Errorf("the route's body template cannot take a body with Content-Encoding %.32q", encoding)
 	}
@@ -138,7 +164,7 @@ func (t *Transform) applyBody(room []byte, m *message.Message, reserve func(byte
 		return room, fmt.Errorf("unpack the body for the route's template: %w", err)
 	}
 	m.SysFlag &^= message.Compressed | message.CompressionMask
-	switch size := t.body.Size(m, template.MaxBody); {
+	switch size := t.body.Size(m, fields, template.MaxBody); {
 	case size > template.MaxBody:
 		return room, fmt.Errorf("the route's body template makes more than %d MiB of this body of %d bytes", template.MaxBody>>20, len(m.Body))
 	case reserve != nil && !reserve(size):
@@ -146,10 +172,10 @@ func (t *Transform) applyBody(room []byte, m *message.Message, reserve func(byte
 	case size > maxSharedBody:
 		var body []byte
 		membudget.Allocate(size, func() { body = make([]byte, 0, size) })
-		m.Body = t.body.AppendTo(body, m)
+		m.Body = t.body.AppendTo(body, m, fields)
 	default:
 		at := len(room)
-		room = t.body.AppendTo(room, m)
+		room = t.body.AppendTo(room, m, fields)
 		m.Body = slices.Clip(room[at:])
 	}
 	return room, nil

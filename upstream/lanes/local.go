@@ -58,7 +58,7 @@ func (e localEnd) Retained() iter.Seq[*message.Message] {
 
 // prepare gives a message the topic and the content that the route sends, and returns false if it sends nothing.
 func (r *route) prepare(m *message.Message) bool {
-	if r.err != nil || !r.wants(m.Properties) {
+	if r.err != nil || !r.wants(m) {
 		return false
 	}
 	if r.Transform != nil {

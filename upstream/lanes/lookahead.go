@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -74,14 +75,14 @@ func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
 	if track != t.track {
 		rest.from = max(b.out[0].QueueOffset+1, f.live.Offset())
 	}
-	fits := func(offset int64, properties []byte) bool {
-		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wants(properties)
+	fits := func(offset int64, properties []byte, body bodyfield.Body) bool {
+		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wantsContent(properties, body)
 	}
 	if t.policy.Poison == streams.BlockKey { // only the first message of a key may go, and those on the way hide their keys
 		keys, last := make(keyMap, keyMapBytes), int64(0)
-		first := f.findFirst(span{from: t.from, to: rest.to}, func(offset int64, properties []byte) bool {
+		first := f.findFirst(span{from: t.from, to: rest.to}, func(offset int64, properties []byte, body bodyfield.Body) bool {
 			key, _ := message.Property(properties, t.policy.OrderingKey)
-			if !keys.has(key) && fits(offset, properties) {
+			if !keys.has(key) && fits(offset, properties, body) {
 				last = offset
 			}
 			keys.add(key)
@@ -96,11 +97,11 @@ func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
 }
 
 // findFirst returns the first offset in s whose message fits, or 0.
-func (f *forwarder) findFirst(s span, fits func(offset int64, properties []byte) bool) (found int64) {
+func (f *forwarder) findFirst(s span, fits func(offset int64, properties []byte, body bodyfield.Body) bool) (found int64) {
 	var err error
 	for start := s.from; !s.empty() && s.from-start < maxScanned && found == 0 && err == nil; {
-		s.from, err = f.scan(s, func(offset int64, properties []byte) {
-			if found == 0 && fits(offset, properties) {
+		s.from, err = f.scan(s, func(offset int64, properties []byte, body bodyfield.Body) {
+			if found == 0 && fits(offset, properties, body) {
 				found = offset
 			}
 		})
@@ -109,10 +110,10 @@ func (f *forwarder) findFirst(s span, fits func(offset int64, properties []byte)
 }
 
 // findLast returns the last offset in s whose message fits, or 0.
-func (f *forwarder) findLast(s span, fits func(offset int64, properties []byte) bool) (found int64) {
+func (f *forwarder) findLast(s span, fits func(offset int64, properties []byte, body bodyfield.Body) bool) (found int64) {
 	for size := int64(1); !s.empty() && size < maxScanned && found == 0; size *= 2 {
-		f.findFirst(span{from: max(s.from, s.to-size), to: s.to}, func(offset int64, properties []byte) bool {
-			if fits(offset, properties) {
+		f.findFirst(span{from: max(s.from, s.to-size), to: s.to}, func(offset int64, properties []byte, body bodyfield.Body) bool {
+			if fits(offset, properties, body) {
 				found = offset
 			}
 			return false

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -248,7 +249,7 @@ func (f *forwarder) continueSurvey() (err error) {
 	s := o.survey
 	for i := 0; i < surveyReads && o.surveyed < s.From && err == nil; i++ {
 		part := f.stretch(o.surveyed, s.From)
-		o.surveyed, err = f.scan(part, func(_ int64, properties []byte) {
+		o.surveyed, err = f.scan(part, func(_ int64, properties []byte, _ bodyfield.Body) {
 			if part.in.track(properties) == mainTrack {
 				s.Stay.add(s.keyOf(properties))
 			}
@@ -276,8 +277,8 @@ func (f *forwarder) recallKeys(ctx context.Context) (err error) {
 		part := span{from: max(s.From, f.cursor.Offset()), to: min(s.To, f.overtaking.reach[liveTrack])}
 		for !part.empty() && len(found) < mostKeys+liveBatch && err == nil && ctx.Err() == nil {
 			f.lane.set.planner.progressed(f)
-			part.from, err = f.scan(part, func(offset int64, properties []byte) {
-				if f.route.wants(properties) {
+			part.from, err = f.scan(part, func(offset int64, properties []byte, body bodyfield.Body) {
+				if f.route.wantsContent(properties, body) {
 					found.note(s.keyOf(properties), offset)
 				}
 			})
@@ -291,14 +292,14 @@ func (f *forwarder) recallKeys(ctx context.Context) (err error) {
 }
 
 // scan calls visit for the first messages of a span without copying them, and returns where to continue.
-func (f *forwarder) scan(s span, visit func(offset int64, properties []byte)) (next int64, err error) {
+func (f *forwarder) scan(s span, visit func(offset int64, properties []byte, body bodyfield.Body)) (next int64, err error) {
 	var records spool.Records
 	defer records.Release()
 	result := f.lane.set.read(f.queue, s.from, spool.Limit{Messages: int(min(s.to-s.from, liveBatch)), Bytes: 1 << 20}, nil, &records)
 	records.Each(func(record []byte) bool {
 		var v message.View
 		if v, err = message.ViewOf(record); err == nil && v.QueueOffset() < s.to {
-			visit(v.QueueOffset(), v.Properties())
+			visit(v.QueueOffset(), v.Properties(), bodyfield.Body{Bytes: v.Body(), Flag: v.SysFlag()})
 		}
 		return err == nil
 	})

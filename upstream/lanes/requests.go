@@ -16,7 +16,7 @@ func (s *Set) ExpectReplies(topic, clientID string, properties []byte) error {
 	var reasons []error
 	code, relayed := protocol.MessageIllegal, false
 	for _, r := range s.plan.Load().routes(topic) {
-		if !r.wants(properties) {
+		if !r.mayWant(properties) {
 			continue
 		}
 		transient, err := r.expectReplies(clientID)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
@@ -152,7 +153,7 @@ func (f *forwarder) readRevived(ctx context.Context, r *route, due streams.Suspe
 	policy := s.o.Streams.Policy(f.queue.Topic())
 	out, to = b.read[:0], due.From+int64(len(b.read))
 	for _, m := range b.read {
-		if !r.wants(m.Properties) || s.o.Sidecar.Withholds(&m) {
+		if !r.wants(&m) || s.o.Sidecar.Withholds(&m) {
 			continue
 		}
 		taken, err := s.o.Letters.Hold(ctx, r.Upstream, &m, blockingKey(policy, &m))
@@ -176,9 +177,9 @@ func (f *forwarder) withoutSuperseded(ms []message.Message, r *route, by *split,
 		found.note(by.keyOf(ms[i].Properties), 0)
 	}
 	for later := (span{from: from, to: f.queue.DispatchedMax()}); !later.empty() && err == nil; {
-		later.from, err = f.scan(later, func(offset int64, properties []byte) {
+		later.from, err = f.scan(later, func(offset int64, properties []byte, body bodyfield.Body) {
 			_, asked := found[hashKey(by.keyOf(properties))]
-			if asked && r.wants(properties) {
+			if asked && r.wantsContent(properties, body) {
 				found.note(by.keyOf(properties), offset)
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanerule"
@@ -42,15 +43,26 @@ func compileRule(r lanerule.Rule) (*rule, error) {
 	return &rule{Rule: r, Compiled: compiled}, err
 }
 
-// wants tells whether a message with these properties is to be forwarded.
-func (r *rule) wants(properties []byte) bool {
-	if bytes.Contains(properties, []byte("SLUICE_")) {
-		from, down := message.Property(properties, PropertyFrom)
-		if localOnly(properties) || hasReturned(properties, r.brokerID) || down && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from)) || slices.Contains(r.formerNames, string(from))) {
-			return false
-		}
+// wants tells whether a message is to be forwarded.
+func (r *rule) wants(m *message.Message) bool { return r.wantsContent(m.Properties, bodyfield.Of(m)) }
+
+func (r *rule) wantsContent(properties []byte, body bodyfield.Body) bool {
+	return r.admits(properties) && r.Selects(properties, body)
+}
+
+// mayWant is wants for a message whose body is not known.
+func (r *rule) mayWant(properties []byte) bool {
+	return r.admits(properties) && r.MaySelect(properties)
+}
+
+// admits reports whether a message may go to the rule's upstreams at all.
+func (r *rule) admits(properties []byte) bool {
+	if !bytes.Contains(properties, []byte("SLUICE_")) {
+		return true
 	}
-	return r.Selects(properties)
+	from, down := message.Property(properties, PropertyFrom)
+	cameFromThere := down && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from)) || slices.Contains(r.formerNames, string(from)))
+	return !localOnly(properties) && !hasReturned(properties, r.brokerID) && !cameFromThere
 }
 
 type rules []*rule

@@ -276,7 +276,7 @@ func (f *forwarder) fateOf(ctx context.Context, t *transmission, m *message.Mess
 
 func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message.Message, askLetters bool) (fate, error) {
 	switch o := f.overtaking; {
-	case !t.route.wants(m.Properties):
+	case !t.route.wants(m):
 		if localOnly(m.Properties) {
 			return local, nil
 		}

@@ -71,7 +71,7 @@ func (s *Set) findSettled(name string, source forward.Source, from, to int64, ma
 		}
 		for i := range b.read {
 			m := &b.read[i]
-			if tracks.trackOf(m) == source.Track && r.wants(m.Properties) && !s.isLetter(name, m) && !s.gaveUp(name, m) && match(m) {
+			if tracks.trackOf(m) == source.Track && r.wants(m) && !s.isLetter(name, m) && !s.gaveUp(name, m) && match(m) {
 				return m.QueueOffset, true
 			}
 		}

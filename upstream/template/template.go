@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -26,9 +27,11 @@ type piece struct {
 	text, name, property string
 	edge                 string // the {origin} of a message that names none
 	quoted               bool   // as a JSON string
+	field                bodyfield.Path
+	asJSON               bool // the field as the body has it
 }
 
-var placeholder = regexp.MustCompile(`\{([A-Za-z][\w.%-]*)(\|\w*)?\}`)
+var placeholder = regexp.MustCompile(`\{(body\.[^{}|"\s]*|[A-Za-z][\w.%-]*)(\|\w*)?\}`)
 
 var propertyPlaceholders = map[string]string{
 	"tag": message.PropertyTags, "key": message.PropertyKeys, "id": message.PropertyUniqueKey,
@@ -42,10 +45,13 @@ func Literal(text string) Template { return Template{{text: text}} }
 func ParseAddress(text string) (Template, error) {
 	t, err := Parse(strings.ReplaceAll(text, "{edge}", "{property."+cargo.PropertyEdge+"}"))
 	if err != nil {
-		return nil, errors.New(strings.Replace(err.Error(), "tag, body or", "tag, edge or", 1))
+		return nil, errors.New(strings.Replace(err.Error(), "tag, body, body.PATH or", "tag, edge or", 1))
 	}
 	if slices.Contains(t.Fields(), "body") {
 		return nil, errors.New("an address cannot hold {body}")
+	}
+	if paths := t.BodyPaths(); len(paths) > 0 {
+		return nil, fmt.Errorf("an address cannot hold {body.%s}: give the route set: ['NAME={body.%[1]s}'], and write {property.NAME} here", paths[0])
 	}
 	return t, nil
 }
@@ -65,6 +71,22 @@ func (t Template) Fields() (names []string) {
 		}
 	}
 	return names
+}
+
+// BodyPaths returns the fields of the body that the template names.
+func (t Template) BodyPaths() (paths []bodyfield.Path) {
+	for _, p := range t {
+		if p.field != "" {
+			paths = append(paths, p.field)
+		}
+	}
+	return paths
+}
+
+// BodyFields has the values of at least a template's BodyPaths in one message.
+type BodyFields struct {
+	Paths  []bodyfield.Path
+	Values []bodyfield.Value
 }
 
 // VariesInQueue reports whether the messages of one local queue may get different addresses from the template.
@@ -94,7 +116,12 @@ func Parse(text string) (Template, error) {
 	return t, nil
 }
 
-func (p *piece) resolve() error {
+func (p *piece) resolve() (err error) {
+	if path, isField := strings.CutPrefix(p.name, bodyfield.Prefix); isField {
+		p.asJSON, p.quoted = p.quoted, false
+		p.field, err = bodyfield.ParsePath(path)
+		return err
+	}
 	switch p.name {
 	case "topic", "queue", "offset", "time", "body", "origin":
 	case "tag", "key", "id":
@@ -109,7 +136,7 @@ func (p *piece) resolve() error {
 	default:
 		var ok bool
 		if p.property, ok = strings.CutPrefix(p.name, "property."); !ok || p.property == "" {
-			return fmt.Errorf("there is no {%s}: want topic, host, origin, queue, offset, time, id, key, tag, body or property.NAME", p.name)
+			return fmt.Errorf("there is no {%s}: want topic, host, origin, queue, offset, time, id, key, tag, body, body.PATH or property.NAME", p.name)
 		}
 	}
 	return nil
@@ -123,21 +150,21 @@ const (
 )
 
 // Size returns the bytes that AppendTo would append. It takes no memory, and stops counting once they exceed limit.
-func (t Template) Size(m *message.Message, limit int) (size int) {
+func (t Template) Size(m *message.Message, fields BodyFields, limit int) (size int) {
 	var buf [message.MaxTopicNameLen]byte
 	for i := 0; i < len(t) && size <= limit; i++ {
 		p := &t[i]
-		size += len(p.text) + p.valueSize(p.value(buf[:0], m))
+		size += len(p.text) + p.valueSize(p.value(buf[:0], m, fields))
 	}
 	return size
 }
 
 // AppendTo appends the template as filled in from a message. The caller must have checked the Size.
-func (t Template) AppendTo(dst []byte, m *message.Message) []byte {
+func (t Template) AppendTo(dst []byte, m *message.Message, fields BodyFields) []byte {
 	var buf [message.MaxTopicNameLen]byte
 	for i := range t {
 		p := &t[i]
-		dst = p.appendValue(append(dst, p.text...), p.value(buf[:0], m))
+		dst = p.appendValue(append(dst, p.text...), p.value(buf[:0], m, fields))
 	}
 	return dst
 }
@@ -149,7 +176,7 @@ func (t Template) AppendAddress(dst []byte, m *message.Message, escape func(dst 
 	start := len(dst)
 	for i := range t {
 		p := &t[i]
-		value := p.value(buf[:0], m)
+		value := p.value(buf[:0], m, BodyFields{})
 		if dst = append(dst, p.text...); escape != nil && p.name != "" {
 			dst = escape(dst, string(p.appendValue(nil, value)))
 		} else {
@@ -163,7 +190,10 @@ func (t Template) AppendAddress(dst []byte, m *message.Message, escape func(dst 
 }
 
 // value returns the value of the placeholder, for which it may use buf.
-func (p *piece) value(buf []byte, m *message.Message) (value []byte) {
+func (p *piece) value(buf []byte, m *message.Message, fields BodyFields) (value []byte) {
+	if p.field != "" {
+		return p.fieldValue(buf, fields.Values[slices.Index(fields.Paths, p.field)])
+	}
 	switch p.name {
 	case "":
 	case "topic":
@@ -185,6 +215,16 @@ func (p *piece) value(buf []byte, m *message.Message) (value []byte) {
 		value, _ = message.Property(m.Properties, p.property)
 	}
 	return value
+}
+
+func (p *piece) fieldValue(buf []byte, v bodyfield.Value) []byte {
+	switch {
+	case !p.asJSON:
+		return v.Text()
+	case v.IsNull():
+		return append(buf, "null"...)
+	}
+	return v
 }
 
 // valueSize returns the bytes that appendValue appends.

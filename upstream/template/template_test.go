@@ -19,12 +19,12 @@ func FuzzJSONValue(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var got string
-		text := quoted.AppendTo(nil, &message.Message{Body: body})
+		text := quoted.AppendTo(nil, &message.Message{Body: body}, BodyFields{})
 		err := json.Unmarshal(text, &got)
 		if err != nil || !utf8.Valid(text) || got != string([]rune(string(body))) {
 			t.Errorf("%q becomes %q: %v", body, text, err)
 		}
-		if size := quoted.Size(&message.Message{Body: body}, MaxBody); size != len(text) {
+		if size := quoted.Size(&message.Message{Body: body}, BodyFields{}, MaxBody); size != len(text) {
 			t.Errorf("the size of %q is given as %d", text, size)
 		}
 	})
