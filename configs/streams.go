@@ -1,9 +1,12 @@
 package configs
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
@@ -39,12 +42,22 @@ type Stream struct {
 	Weight int64 `koanf:"weight"`
 	// The order that forwarding preserves.
 	Order string `koanf:"order" oneof:"queue,key,none,latest-wins"`
-	// Property that holds a message's ordering key. The default is RocketMQ's sharding key.
+	// Property that holds a message's ordering key, or `body.PATH` for a field of a JSON body. The default is RocketMQ's sharding key.
 	OrderingKey string `koanf:"ordering_key"`
 	// Compression of forwarded messages. Empty means `zstd` to a Sluice broker or Kafka, and `none` otherwise.
 	Compression string `koanf:"compression" oneof:"none,zstd,lz4"`
 	// Whether a dead letter blocks later messages with its ordering key.
 	Poison string `koanf:"poison" oneof:"skip,block-key"`
+	// Forwards only the messages in which a field has changed.
+	OnChange OnChange `koanf:"on_change"`
+}
+
+// OnChange names the fields whose changes a stream forwards.
+type OnChange struct {
+	// Fields of a JSON body, each as `PATH`, or as `PATH=THRESHOLD` if smaller changes do not count.
+	Fields []string `koanf:"fields"`
+	// Time after which a key's next message is forwarded even if it is unchanged. 0 means 15 minutes.
+	Heartbeat Duration `koanf:"heartbeat"`
 }
 
 // RemovedStreams names streams that are not configured any more, by what becomes of their messages.
@@ -59,13 +72,18 @@ type RemovedStreams struct {
 
 func (s *Stream) policy() streams.Policy {
 	ack, _ := protocol.ParseLevel(s.Ack) // the checker reports it
-	return streams.Policy{
+	p := streams.Policy{
 		Name: s.Name, Topics: s.Topics, Ack: ack, AckTimeout: time.Duration(s.AckTimeout),
 		MaxBytes: int64(s.MaxBytes), MaxMessages: s.MaxMessages, MaxAge: time.Duration(s.MaxAge), TTL: time.Duration(s.TTL),
 		WhenFull: streams.Overflow(s.WhenFull), BlockFor: time.Duration(s.BlockFor), RetainFor: s.RetainFor,
 		Priority: int(s.Priority), Weight: int(s.Weight), Order: streams.Order(s.Order), OrderingKey: s.OrderingKey,
 		Compression: s.Compression, Poison: streams.Poison(s.Poison),
+		OnChange: streams.OnChange{Fields: s.OnChange.Fields, Heartbeat: time.Duration(s.OnChange.Heartbeat)},
 	}
+	if path, isField := strings.CutPrefix(s.OrderingKey, bodyfield.Prefix); isField {
+		p.OrderingKey, p.KeyField = "", bodyfield.Path(cmp.Or(path, s.OrderingKey)) // an empty path is invalid, not absent
+	}
+	return p
 }
 
 // StreamSettings returns the streams as the sidecar takes them.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/sidecar/status"
@@ -105,7 +106,7 @@ func (s *Sidecar) openIngest(o Options, sp *spool.Spool, queues *queueCounts) (e
 	s.ingest, err = ingest.New(ingest.Options{
 		Epoch: s.router.Edge.Epoch(), Gaps: s.router.Streams, Screen: s.screen(), Reply: s.reply, Logger: o.Logger,
 		Engine: s.engine, Spool: sp, Access: o.Access, Settings: o.Ingest, Visible: s.engine.Visible(nil),
-		OrderingKey:  func(topic string) string { return s.router.Streams.Policy(topic).OrderingKey },
+		OrderingKey:  s.orderingKey,
 		Queues:       func(topic string) int { return queues.settled(s.engine.Topics(), topic) },
 		AssignQueues: queues.keys.Assign, OnRead: s.router.Unrouted.NoteReader,
 	})
@@ -113,6 +114,11 @@ func (s *Sidecar) openIngest(o Options, sp *spool.Spool, queues *queueCounts) (e
 		s.ingest.Door(rocketName) // shown before anybody has come
 	}
 	return err
+}
+
+func (s *Sidecar) orderingKey(topic string) (property string, field bodyfield.Path) {
+	p := s.router.Streams.Policy(topic)
+	return p.OrderingKey, p.KeyField
 }
 
 // countDenial counts a request to the RocketMQ input that the engine has denied.

@@ -11,7 +11,6 @@ import (
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol"
-	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/internal/keyorder"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/spool"
@@ -63,7 +62,7 @@ func (s *Sidecar) openTopics(o Options, sp *spool.Spool) (err error) {
 // names no ordering key of its own.
 func (s *Sidecar) ordersByOrigin(topic string) bool {
 	features := s.router.Features()
-	return s.router.Streams.Policy(topic).OrderingKey == message.PropertyShardingKey &&
+	return !s.router.Streams.Policy(topic).HasOwnKey() &&
 		slices.ContainsFunc(s.router.Lanes.Readers(topic), func(upstream string) bool { return features[upstream].Replays })
 }
 
@@ -72,7 +71,7 @@ func (s *Sidecar) ordersByOrigin(topic string) bool {
 func (s *Sidecar) isBridged(topic string) bool {
 	features := s.router.Features()
 	return s.devices.mqtt != nil && slices.ContainsFunc(s.settings.Load().MQTT.Routes, func(r mqtt.Route) bool { return r.Topic == topic }) &&
-		s.router.Streams.Policy(topic).OrderingKey == message.PropertyShardingKey &&
+		!s.router.Streams.Policy(topic).HasOwnKey() &&
 		slices.ContainsFunc(s.router.Lanes.Readers(topic), func(upstream string) bool { return features[upstream].MQTT })
 }
 

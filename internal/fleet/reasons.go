@@ -111,6 +111,7 @@ var reasons = []Problem{
 	{"mqtt-session-shared", Warning, "Another client may have its MQTT client id", askEdge},
 	{"mqtt-status-denied", Warning, "An MQTT server denies its status topic", askEdge},
 	{"unrouted-topic", Warning, "Has a topic that nothing forwards or consumes", "Add a route with 'sluice edge apply FILE --edges ID', or correct the producer's topic."},
+	{"on-change-ineffective", Warning, "Forwards unchanged messages in spite of on_change", askEdge},
 	{"timestamps-wrong", Warning, "Has given messages wrong times", "'sluice status --edge ID' has their range. Correct them at the destination, then run 'sluice status dismiss --edge ID'."},
 	{"upstream-timestamps-replaced", Warning, "Its Kafka records cannot have its clock's time", "Set the edge's clock, or the Kafka broker's if that is the wrong one."},
 	{"state-lost", Warning, "Has lost a state file", askEdge},

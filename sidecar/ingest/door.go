@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/streams"
@@ -64,7 +65,8 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 	}
 	t := drafts.Get().(*draft)
 	defer func() { clear(t.messages); drafts.Put(t) }()
-	if err := t.fill(messages, d.o.now().UnixMilli()); err != nil {
+	keyProperty, keyField := d.o.orderingKey(topic)
+	if err := t.fill(messages, keyField, d.o.now().UnixMilli()); err != nil {
 		return nil, err
 	}
 	if origins != nil {
@@ -87,7 +89,7 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 	if d.o.Store != nil {
 		return d.o.Store(ctx, c, topic, t.messages, t.marks)
 	}
-	d.chooseQueues(topic, t, messages, origins)
+	d.chooseQueues(topic, keyProperty, t, messages, origins)
 	stored, err := d.store(ctx, topic, c.Addr, t)
 	if err == nil { // inputs that wait for free space try again and again
 		d.count(int64(len(messages)), t.bytes)
@@ -95,6 +97,13 @@ func (d *Door) put(ctx context.Context, c Client, topic string, messages []Messa
 		err = cmp.Or(d.o.unavailable(), err)
 	}
 	return stored, err
+}
+
+func (o *Options) orderingKey(topic string) (property string, field bodyfield.Path) {
+	if o.OrderingKey != nil {
+		property, field = o.OrderingKey(topic)
+	}
+	return cmp.Or(property, message.PropertyShardingKey), field
 }
 
 // now returns the time by the clock of the store times.
@@ -105,7 +114,7 @@ func (o *Options) now() time.Time {
 	return o.Spool.Clock().Now()
 }
 
-func (t *draft) fill(messages []Message, now int64) error {
+func (t *draft) fill(messages []Message, keyField bodyfield.Path, now int64) error {
 	t.messages, t.properties, t.bytes = t.messages[:0], t.properties[:0], 0
 	t.marks = appendMarks(t.marks[:0], messages)
 	for i := range messages {
@@ -118,6 +127,9 @@ func (t *draft) fill(messages []Message, now int64) error {
 			born, marker = cmp.Or(m.Received, now), message.BornAtInput
 		}
 		t.scratch = m.encode(t.scratch)
+		if keyField != "" {
+			t.scratch = m.withKeyFrom(keyField, t.scratch)
+		}
 		t.properties = append(t.properties, t.scratch...)
 		t.bytes += int64(len(m.Body))
 		t.messages = append(t.messages, message.Message{
@@ -177,11 +189,7 @@ func (d *Door) limit(r *rules, c *Client, messages, bytes int64) error {
 // chooseQueues gives messages of one key one queue, so that they keep their order. The key is the
 // property that the stream names, or else the sharding key. Those without any go together to a
 // queue that the engine chooses. The key of a forwarded message is its origin, so the sender's queue keeps its order.
-func (d *Door) chooseQueues(topic string, t *draft, given []Message, origins [][]byte) {
-	property := message.PropertyShardingKey
-	if d.o.OrderingKey != nil {
-		property = cmp.Or(d.o.OrderingKey(topic), property)
-	}
+func (d *Door) chooseQueues(topic, property string, t *draft, given []Message, origins [][]byte) {
 	t.keyed, t.keys = t.keyed[:0], t.keys[:0]
 	for i := range t.messages {
 		props := t.messages[i].Properties

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -25,7 +26,7 @@ func (sink) Put(_ context.Context, _ string, _ netip.AddrPort, messages []messag
 func open(t *testing.T, s DoorSettings) (*Path, *Door) {
 	p, err := New(Options{
 		Engine: sink{}, Settings: Settings{"d": s},
-		Queues: func(string) int { return 16 }, OrderingKey: func(string) string { return "airport" },
+		Queues: func(string) int { return 16 }, OrderingKey: func(string) (string, bodyfield.Path) { return "airport", "" },
 	})
 	if err != nil {
 		t.Fatal(err)

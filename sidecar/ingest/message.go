@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/broker/landing"
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -117,4 +118,18 @@ func (m *Message) encode(buf []byte) []byte {
 		buf = origin.Keep(buf, buf)
 	}
 	return buf
+}
+
+// withKeyFrom returns the encoded properties of m with a field of its body as the sharding key. If the body lacks the
+// field, or it does not fit into a property, they stay as they are.
+func (m *Message) withKeyFrom(field bodyfield.Path, properties []byte) []byte {
+	const maxKey = 1024
+	key := bodyfield.Body{Bytes: m.Body, Flag: m.SysFlag}.Field(field).PropertyText()
+	if len(key) == 0 || len(key) > maxKey || len(properties)+len(key) > message.MaxPropertiesLen-maxKey {
+		return properties
+	}
+	if _, has := message.Property(properties, message.PropertyShardingKey); has {
+		properties = message.AppendPropertiesIf(nil, properties, func(name []byte) bool { return string(name) != message.PropertyShardingKey })
+	}
+	return message.AppendProperty(properties, message.PropertyShardingKey, string(key))
 }

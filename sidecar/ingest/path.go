@@ -25,6 +25,7 @@ import (
 	"github.com/sluicemq/sluice/broker/offsets"
 	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -54,8 +55,8 @@ type Options struct {
 	// OnRead (may be nil) is called, possibly for every message, when a client reads a topic.
 	OnRead func(topic string)
 	// OrderingKey names the property that is the key of a topic's messages. Nil or "": the
-	// sharding key.
-	OrderingKey func(topic string) string
+	// sharding key. If it returns a field, that is copied from the body into the sharding key.
+	OrderingKey func(topic string) (property string, field bodyfield.Path)
 	// Screen checks the messages that another sidecar forwards. Nil: the function Screen.
 	Screen broker.Screen
 	// Reply (may be nil) passes a reply to the upstream that its request came from; see Door.Reply.

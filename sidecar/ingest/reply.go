@@ -18,7 +18,7 @@ func (d *Door) Reply(ctx context.Context, c Client, token string, reply Message)
 		return err
 	}
 	var t draft
-	if err := t.fill([]Message{reply}, d.o.now().UnixMilli()); err != nil {
+	if err := t.fill([]Message{reply}, "", d.o.now().UnixMilli()); err != nil {
 		return err
 	}
 	if err := d.pass(d.rules.Load(), &c, 1, t.bytes); err != nil {

@@ -61,6 +61,7 @@ func (s series) stream(st streams.StreamStatus) {
 	s.Count("stream_accepted_messages_total", st.Accepted, "Messages that the stream accepted.")
 	s.Count("stream_accepted_bytes_total", st.AcceptedBytes, "Bytes that the stream accepted.")
 	s.Count("stream_rejected_messages_total", st.Rejected, "Messages that the stream rejected because it was full.")
+	s.Count("stream_unchanged_messages_total", st.Unchanged, "Accepted messages that on_change kept local.")
 	s.Count("stream_unconfirmed_messages_total", st.Unconfirmed, "Stored messages that did not reach the acknowledgement level upstream in time.")
 }
 

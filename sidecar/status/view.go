@@ -65,7 +65,11 @@ func (v *View) streams(out *strings.Builder, r *Report) {
 		default: // its MaxBytes is an estimate, which assumes that the backlog compresses
 			holds = routestatus.Share(s.Bytes, r.Spool.MaxBytes)
 		}
-		rows = append(rows, []any{s.Name, holds, s.WhenFull, s.Accepted, s.Rejected, cmp.Or(strings.Join(lost, ", "), "0")})
+		var accepted any = s.Accepted
+		if s.Unchanged > 0 {
+			accepted = fmt.Sprintf("%d (%d unchanged)", s.Accepted, s.Unchanged)
+		}
+		rows = append(rows, []any{s.Name, holds, s.WhenFull, accepted, s.Rejected, cmp.Or(strings.Join(lost, ", "), "0")})
 	}
 	v.Table(out, "STREAM,HOLDS,WHEN FULL,ACCEPTED,REJECTED,DROPPED", rows)
 }

@@ -48,6 +48,9 @@ func (t *Table) giveUpOrSuspend(c cut, cause Cause, ttl time.Duration) error {
 	known := len(t.ledger.read().waiting())
 	err := t.ledger.write(func(b *book) {
 		for _, g := range gaps {
+			if g.Count == 0 { // all are unchanged
+				continue
+			}
 			t.record(b, g)
 			if ttl > 0 {
 				b.suspend(g, ttl)
@@ -82,17 +85,22 @@ func (t *Table) gapsOf(c cut, cause Cause) (gaps []Gap) {
 			if isSecond(cursor) {
 				continue
 			}
-			if g := t.gapOf(cursor, to, cause); g.Count > 0 {
+			if g := t.gapOf(cursor, to, cause); g.From < g.To {
 				gaps = append(gaps, g)
 			}
 		}
 	}
 	slices.SortFunc(gaps, func(a, b Gap) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.From, b.From),
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Queue, b.Queue), cmp.Compare(b.Count, a.Count),
 			cmp.Compare(a.Group, b.Group), cmp.Compare(a.Upstream, b.Upstream))
 	})
-	for i := 1; i < len(gaps); i++ {
-		gaps[i].Again = gaps[i].Topic == gaps[i-1].Topic && gaps[i].Queue == gaps[i-1].Queue
+	var counted *Gap
+	for i := range gaps {
+		g := &gaps[i]
+		g.Again = counted != nil && g.Topic == counted.Topic && g.Queue == counted.Queue
+		if g.Count > 0 {
+			counted = g
+		}
 	}
 	return gaps
 }
@@ -155,6 +163,7 @@ func (t *Table) DeleteTopic(topic string, remove func() error) error {
 	t.mu.Lock()
 	for _, a := range t.list {
 		if a.closed = its(a); a.closed {
+			a.stream.references = newReferences(a.stream.Policy())
 			a.bookLocked()
 			a.acks.notify()
 			delete(t.accounts, a.queue)

@@ -49,17 +49,23 @@ func (t *Table) Append(ctx context.Context, b *spool.Batch, sends []broker.Send)
 func (t *Table) try(b *spool.Batch, sends []broker.Send) int {
 	t.fence.RLock()
 	defer t.fence.RUnlock()
-	n := t.admit(b, sends)
+	n, compares := t.admit(b, sends)
 	if n > 0 {
 		last := &sends[n-1]
-		_ = commit.Append(t.spool, b, sends[0].First, last.First+last.Count+last.Copies) // each entry carries its own result
+		from, to := sends[0].First, last.First+last.Count+last.Copies
+		if compares {
+			t.appendCompared(b, from, to)
+		} else {
+			_ = commit.Append(t.spool, b, from, to) // each entry carries its own result
+		}
 		t.enter(b, sends[:n])
 	}
 	return min(n+1, len(sends))
 }
 
 // admit reserves room for sends, and returns for how many. The next has an error.
-func (t *Table) admit(b *spool.Batch, sends []broker.Send) int {
+// compares says that one of them has a stream with OnChange.
+func (t *Table) admit(b *spool.Batch, sends []broker.Send) (_ int, compares bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var a *account
@@ -69,27 +75,28 @@ func (t *Table) admit(b *spool.Batch, sends []broker.Send) int {
 		for i := s.First; i < s.First+s.Count; i++ {
 			q, _ := b.Record(i)
 			if a, s.Err = t.accountLocked(a, q); s.Err != nil {
-				return n
+				return n, compares
 			}
 			if judged == nil || !a.local {
 				judged = a
 			}
 		}
 		if s.Err = t.checkDelayedLocked(b, s); s.Err != nil {
-			return n
+			return n, compares
 		}
 		if s.Wanted = s.UsualLevel(t.spool); !s.Owed && !t.decideLocked(judged, s, amountOf(b, s)) {
 			s.Err = errNoRoom
-			return n
+			return n, compares
 		}
 		for i := s.First; i < s.First+s.Count; i++ {
 			q, size := b.Record(i)
 			a, _ = t.accountLocked(a, q)
 			a.admitted = a.admitted.plus(amount{1, int64(size)})
 			a.bookLocked()
+			compares = compares || a.stream.references != nil
 		}
 	}
-	return len(sends)
+	return len(sends), compares
 }
 
 // accountLocked returns the account of q, which mostly is the last one. It lets go of mu to open

@@ -53,6 +53,7 @@ func (t *Table) install(policies, draining []Policy) {
 		}
 		p = p.WithDefaults(t.maxBytes)
 		s.policy.Store(&p)
+		s.references, s.obstacles = newReferences(&p), obstacles{}
 		if l.streams = append(l.streams, s); i >= len(l.policies) {
 			for _, topic := range p.Topics {
 				l.draining[topic] = s

@@ -71,6 +71,11 @@ func (t *Table) gapOf(c *spool.Cursor, to int64, cause Cause) Gap {
 		g.Bytes, _, _ = t.spool.Measure(q, from, to) // unknown where the queue cannot be read
 		g.StoredFrom, g.StoredTo = t.storedAt(q, from), t.storedAt(q, to-1)
 	}
+	if g.Upstream != "" && len(t.Policy(g.Topic).OnChange.Fields) > 0 {
+		unchanged := t.unchangedIn(q, from, to)
+		g.Count, g.Bytes = g.Count-unchanged.messages, max(g.Bytes-unchanged.bytes, 0)
+		g.solid = to - from
+	}
 	return t.stamp(g)
 }
 

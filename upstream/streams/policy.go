@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 )
@@ -78,6 +79,10 @@ type Policy struct {
 	OrderingKey string `json:"ordering_key,omitempty"` // a property; the sharding key
 	Compression string `json:"compression,omitempty"`  // "none", "zstd" or "lz4"; "" is none
 	Poison      Poison `json:"poison,omitempty"`       // Skip
+
+	// KeyField is the field of the body that is the ordering key. Inputs copy it into the sharding key where they may.
+	KeyField bodyfield.Path `json:"key_field,omitempty"`
+	OnChange OnChange       `json:"on_change,omitzero"`
 
 	wholeStore bool // WithDefaults has found MaxBytes to be no less than the store's
 }
@@ -153,10 +158,27 @@ func (p *Policy) check() error {
 		}
 	}
 	return cmp.Or(
+		p.checkKeyField(),
+		p.checkOnChange(),
 		oneOf("when_full", p.WhenFull, Reject, DropOldest, Block),
 		oneOf("order", p.Order, OrderQueue, OrderKey, OrderNone, LatestWins),
 		oneOf("compression", p.Compression, "none", "zstd", "lz4"),
 		oneOf("poison", p.Poison, Skip, BlockKey))
+}
+
+func (p *Policy) checkKeyField() error {
+	if p.KeyField == "" {
+		return nil
+	}
+	if _, err := bodyfield.ParsePath(string(p.KeyField)); err != nil {
+		return fmt.Errorf("ordering_key: %w", err)
+	}
+	return nil
+}
+
+// HasOwnKey reports whether a policy with its defaults names an ordering key.
+func (p *Policy) HasOwnKey() bool {
+	return p.KeyField != "" || p.OrderingKey != message.PropertyShardingKey
 }
 
 func oneOf[T ~string](key string, value T, allowed ...T) error {

@@ -41,6 +41,10 @@ type StreamStatus struct {
 	AcceptedBytes int64 `json:"accepted_bytes"`
 	Rejected      int64 `json:"rejected"`
 	Unconfirmed   int64 `json:"unconfirmed"` // answered below level upstream, which they were to reach
+	Unchanged     int64 `json:"unchanged"`   // accepted, and kept local by on_change
+
+	// OnChangeIneffective says why on_change forwards messages that may be unchanged.
+	OnChangeIneffective string `json:"on_change_ineffective,omitempty"`
 
 	Lost map[Cause]Loss `json:"lost,omitempty"`
 }
@@ -75,6 +79,7 @@ func (t *Table) Status() Status {
 			Messages: s.held.messages, Bytes: s.held.bytes, Estimated: estimated[s], Oldest: s.oldest.Apparent,
 			Full:     s.refusing || !s.takesLocked(amount{1, 1}),
 			Accepted: s.accepted.messages, AcceptedBytes: s.accepted.bytes, Rejected: s.rejected, Unconfirmed: s.unconfirmed,
+			Unchanged: s.unchanged, OnChangeIneffective: s.obstacles.describe(time.Now()),
 			Lost: maps.Clone(b.Lost[p.Name]),
 		})
 	}
@@ -96,14 +101,20 @@ var (
 	// streamsFailing is reported when the sidecar cannot enforce its streams' limits, or write gap records.
 	streamsFailing = health.Kind{Code: "streams-failing", Severity: health.Degraded,
 		Fix: "Free or repair the disk. Limits are not enforced until then."}
+	// onChangeIneffective is reported when a stream's on_change cannot compare messages, and so forwards all of them.
+	onChangeIneffective = health.Kind{Code: "on-change-ineffective", Severity: health.Degraded,
+		Fix: "Compare the stream's ordering_key and on_change.fields with a message, and reload. If it has too many keys, divide its topics among more streams."}
 )
 
-// Problems returns the streams that are full, and a failure to enforce the limits.
+// Problems returns the streams that are full or whose on_change has no effect, and a failure to enforce the limits.
 func (s Status) Problems() []health.Problem {
 	var found health.List
 	for _, stream := range s.Streams {
 		if stream.Full {
 			found.Addf(streamFull, stream.Name, "stream %s is full and takes no messages", stream.Name)
+		}
+		if why := stream.OnChangeIneffective; why != "" {
+			found.Addf(onChangeIneffective, stream.Name, "stream %s forwards messages that may be unchanged: %s", stream.Name, why)
 		}
 	}
 	if s.Error != "" {

@@ -13,6 +13,8 @@ import (
 // as its name is configured.
 type Stream struct {
 	policy atomic.Pointer[Policy]
+	// references is nil without OnChange. It is replaced under both Table.fence and Table.mu.
+	references *references
 
 	// Guarded by Table.mu.
 	held, coming amount    // the sums over its accounts
@@ -22,6 +24,8 @@ type Stream struct {
 
 	accepted              amount
 	rejected, unconfirmed int64
+	unchanged             int64
+	obstacles             obstacles // a copy, so that the status does not wait for an append
 }
 
 // Policy returns what counts now, with the defaults filled in. It must not be changed.

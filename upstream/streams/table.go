@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/internal/cluster/deletion"
 	"github.com/sluicemq/sluice/internal/sched/clock"
+	"github.com/sluicemq/sluice/internal/sched/longlock"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -76,7 +77,8 @@ type Table struct {
 	retaining bool // a queue may have a suspendedCursor
 	started   bool // the round of Attach is over, which must not wait for replicas to save the timeline
 
-	fence sync.RWMutex // appends share it; the deletion of a topic has it alone
+	fence     sync.RWMutex   // appends share it; the deletion of a topic has it alone
+	comparing longlock.Mutex // after fence; guards the content of all references
 
 	mu       sync.Mutex // guards what follows, and the figures of streams and accounts
 	accounts map[*spool.Queue]*account
