@@ -85,7 +85,7 @@ func TestOnlyChangesGo(t *testing.T) {
 		"+++":     {-18.3, -17.8, -18.3}, // exactly the threshold
 		"+-+-++-": {`"1.0"`, `"1.4"`, `"1.5"`, 1.6, `"broken"`, "null", "null"},
 		"+-++":    {"9007199254740993", "9007199254740993", "9007199254740994", "1e999"},
-		"+++-":  {1, `"NaN"`, 1, 1},
+		"+++-":    {1, `"NaN"`, 1, 1},
 	} {
 		bubble(t, with(freezers()), func(_ *testing.T, s *site) {
 			var messages []message.Message
