@@ -71,9 +71,10 @@ func (r *Router) excuses(c spool.CursorInfo, course lanes.Course) (func(*message
 		}
 	}
 	bundles := slices.DeleteFunc(letters, func(l deadletters.Letter) bool { return l.More == 0 || l.Queue != c.QueueID })
+	superseded := r.Lanes.Superseded(c.Name, r.spool.Queue(c.Topic, c.QueueID))
 	gaps := slices.DeleteFunc(r.Streams.Gaps().Gaps, func(g streams.Gap) bool {
 		ours := cmp.Or(g.Upstream, c.Name) == c.Name || slices.Contains(course.Formerly, g.Upstream)
-		return g.Former || g.Topic != c.Topic || g.Queue != c.QueueID || g.Group != "" || !ours
+		return g.Former || g.Topic != c.Topic || g.Queue != c.QueueID || g.Group != "" || !ours || superseded != nil && g.Cause == streams.Superseded
 	})
 	return func(m *message.Message) edge.Verdict {
 		if parked[m.QueueOffset] {
@@ -87,6 +88,9 @@ func (r *Router) excuses(c spool.CursorInfo, course lanes.Course) (func(*message
 				b.More--
 				return edge.Parked
 			}
+		}
+		if superseded != nil && superseded(m) {
+			return edge.Dropped
 		}
 		for i := range gaps {
 			// A gap may have fewer messages than its range, and excuses no more than those.

@@ -33,7 +33,7 @@ func TestADayOfTrafficLeavesNothingBehind(t *testing.T) {
 				}
 				pass(time.Minute)
 			}
-			want(t, "messages of an hour", s.core.seen().stored, 60*5*len(orders))
+			want(t, "messages of an hour", s.core.seen().stored, 60*5*(len(orders)-1)+60) // latest-wins sends one of five
 			if hour == 3 {
 				first = usageNow()
 			}

@@ -11,7 +11,8 @@
 //
 // Each track has its own pipeline (send.go, settle.go). After a failure, its later batches are void and it
 // restarts from its cursor. Under latest-wins, a live batch waits until no main batch is in flight, so an old
-// value never arrives after a new one. A batch is copied out of the mapped log, so a slow upstream pins no segment
+// value never arrives after a new one, and each track sends only the last of a key's unsent values (sweep.go).
+// A batch is copied out of the mapped log, so a slow upstream pins no segment
 // and a disk fault cannot interrupt a socket write. While producers are busy and processors are short, lanes rest
 // after each batch (pacer.go). An upstream without back-pressure gets backlogs at a fixed pace (catchup.go).
 //

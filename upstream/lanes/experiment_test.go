@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -186,7 +187,7 @@ func TestProbeFindsAnotherKeyBeyondItsBatch(t *testing.T) {
 func TestProbeSupersedesOlderValuesOfItsKey(t *testing.T) {
 	withWebhook(t, streams.Policy{Order: streams.LatestWins}, func(t *testing.T, s *site, r *refuser) {
 		r.refuse(func(body []byte) bool { return firstOffset(body) && len(r.stored) == 0 })
-		s.put("t", "good", 3)
+		s.put("t", "good", 3, mqttprops.Response, "r") // requests, which no sweep skips
 		r.require(s, time.Minute, 2, 0)
 		want(t, "order", [2]int(r.arrivals()), [...]int{1, 2})
 		want(t, "superseded", s.lost(streams.Superseded), 1)
@@ -197,7 +198,7 @@ func TestOldValueStaysSupersededAfterAnOperatorsPause(t *testing.T) {
 	withWebhook(t, streams.Policy{Order: streams.LatestWins}, func(t *testing.T, s *site, r *refuser) {
 		r.refuse(func(body []byte) bool { return firstOffset(body) || bytes.HasSuffix(body, []byte("~1~")) })
 		s.accept("t", "goodA", 1)
-		s.put("t", "goodB", 2)
+		s.put("t", "goodB", 2, mqttprops.Response, "r") // requests, which only a stored probe supersedes
 		r.require(s, 15*time.Second, 1, 0)
 		resume, err := s.pause([]*forwarder{s.forwarder("core", s.spool.Queue("t", 0))})
 		resume()
@@ -230,19 +231,26 @@ func TestLiveTrackBorrowsAWitness(t *testing.T) {
 func TestEachTrackIsTheOthersWitness(t *testing.T) {
 	fixture.Slow(t)
 	for _, order := range []streams.Order{streams.OrderKey, streams.OrderNone, streams.LatestWins} {
+		putBacklog := func(s *site, n int) {
+			if order == streams.LatestWins {
+				s.putKeys("t", "good", n)
+			} else {
+				s.put("t", "good", n)
+			}
+		}
 		withWebhook(t, streams.Policy{Order: order}, func(_ *testing.T, s *site, r *refuser) {
 			s.tune(func(u *Upstream) { u.Limit.Messages = 1 }) // so that the backlog lasts under any order
 			s.reload()
-			s.put("t", "good", 200)
+			putBacklog(s, 200)
 			pass(5 * time.Second)
 			s.put("t", "bad", 1)
 			r.require(s, 80*time.Second, 200, 1)
 		})
 		withWebhook(t, streams.Policy{Order: order}, func(_ *testing.T, s *site, r *refuser) {
 			r.refuse(func(body []byte) bool { return bytes.HasSuffix(body, []byte("~100~")) })
-			s.put("t", "good", 101) // in one batch, so that the last one is part of the backlog
+			putBacklog(s, 101) // in one batch, so that the last one is part of the backlog
 			r.require(s, time.Minute, 100, 0)
-			s.put("t", "goodLive", 5)
+			s.putKeys("t", "goodLive", 5)
 			r.require(s, time.Minute, 105, 1)
 		})
 	}

@@ -37,6 +37,7 @@ type forwarder struct {
 	woken           atomic.Bool
 	interrupted     atomic.Bool              // by a start, a reload, a rewind or a fail-over; see demand
 	revivalStuck    atomic.Bool              // see noteRevival
+	bounded         atomic.Bool              // the last sweep has tracked nearly all keys, so its backlog cannot keep growing
 	revivalReported atomic.Int64             // the sequence before which reportRevived has been done
 	shown           atomic.Pointer[snapshot] // nil if there is nothing unusual to show
 	via             atomic.Pointer[entry]    // that got the last acknowledgement; nil without an activity
@@ -67,6 +68,7 @@ type activity struct {
 	probes    [2]bool               // by track: the sender has asked for a probe
 	lookahead [2]*forward.Lookahead // by track: and for a distant message with it
 	probed    probedValues
+	sweeps    [2]*sweep   // by track, under latest-wins
 	blockers  [2]*blocker // by track
 	starting  bool        // a batch is being read or given to the sender
 	dormant   bool        // the last plan found no backlog, and no failure to remember
@@ -192,6 +194,7 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 		return 0, err
 	}
 	policy, end := f.lane.set.o.Streams.Policy(f.queue.Topic()), f.queue.DispatchedMax()
+	f.endSweepsLocked(policy)
 	ready := end
 	if next := f.nextSpan(mainTrack, end).from; next >= f.due.Load() && next < end && f.openSplit() == nil && f.awaitTick() {
 		ready = next
@@ -238,7 +241,7 @@ func (f *forwarder) demandLocked(p *streams.Policy, main, live span, end int64) 
 	case main.empty():
 		d.live, f.liveNext = !live.empty(), true
 	case live.empty() || o.newest.full():
-		d.live = !f.lag.behind || end-f.cursor.Offset() <= fewMessages
+		d.live = !f.lag.behind || end-f.cursor.Offset() <= fewMessages || f.sweepsKeepUp(p)
 		d.backlog = !d.live || f.settings().FreshShare == 0
 	case o.newest != nil && !o.mainKnown: // old values with an unknown outcome must not arrive after new ones
 		d.live = true
@@ -273,6 +276,9 @@ func (f *forwarder) nextSpan(track int, end int64) span {
 	case !last.full && s.to-s.from < fewMessages: // like Nagle's algorithm: a trickle waits for the acknowledgement
 		s.to = s.from
 	}
+	if w := f.sweeps[track]; w != nil && last != nil {
+		s.to = min(s.to, w.to)
+	}
 	if f.maxInFlight > 0 && !f.probes[track] {
 		s.to = min(s.to, f.spanFrom(track, 0, end).from+f.maxInFlight)
 	}
@@ -299,6 +305,7 @@ func (f *forwarder) followLocked(r *route) {
 // resetLocked drops what the forwarder knows about its queue. It continues as after a restart.
 func (f *forwarder) resetLocked() {
 	f.setKeyed(false)
+	f.endSweepsLocked(nil)
 	if f.probed.cursor != cursorOf(f.queue, f.lane.upstream) { // otherwise the sender still knows those probes
 		f.probed = probedValues{}
 	}

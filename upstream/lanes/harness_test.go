@@ -177,6 +177,29 @@ func (s *site) accept(topic, key string, n int, properties ...string) {
 	}
 }
 
+// putKeys stores one message for each of the keys prefix0 to prefixN-1, all at once.
+func (s *site) putKeys(topic, prefix string, n int) {
+	for keys := range slices.Chunk(numberedKeys(prefix, n), 200) {
+		var b spool.Batch
+		for _, key := range keys {
+			m := message.Message{Topic: topic, Body: make([]byte, bodyBytes), BornTimestamp: time.Now().UnixMilli()}
+			m.SetProperty("k", key)
+			_, err := b.Add(s.spool.Queue(topic, s.queue), &m)
+			s.must(err)
+		}
+		s.must(s.spool.Append(&b))
+		s.must(s.spool.WaitDurable(s.t.Context(), b.End()))
+	}
+	synctest.Wait()
+}
+
+func numberedKeys(prefix string, n int) (keys []string) {
+	for i := range n {
+		keys = append(keys, fmt.Sprint(prefix, i))
+	}
+	return keys
+}
+
 // offline runs f during a short outage, and returns when that has just ended.
 func (s *site) offline(f func()) {
 	s.core.behave(refusing)

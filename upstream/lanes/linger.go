@@ -15,6 +15,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 const (
@@ -80,6 +81,9 @@ func (f *forwarder) awaitTick() bool {
 		return false
 	}
 	p, batch := f.lane.set.o.Streams.Policy(f.queue.Topic()), s.settings.Load().Limit
+	if p.Order == streams.LatestWins { // few of its messages will be sent, so they fill no batch
+		batch = spool.Limit{Messages: math.MaxInt, Bytes: math.MaxInt}
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	linger, due := time.Duration(k.linger.Load()), f.due.Load()

@@ -76,7 +76,8 @@ func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
 		rest.from = max(b.out[0].QueueOffset+1, f.live.Offset())
 	}
 	fits := func(offset int64, properties []byte, body bodyfield.Body) bool {
-		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wantsContent(properties, body)
+		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wantsContent(properties, body) &&
+			!f.sweeps[t.track].supersedes(offset, properties)
 	}
 	if t.policy.Poison == streams.BlockKey { // only the first message of a key may go, and those on the way hide their keys
 		keys, last := make(keyMap, keyMapBytes), int64(0)

@@ -1,12 +1,19 @@
 package lanes
 
-import "hash/maphash"
+import (
+	"hash/maphash"
+
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
+	"github.com/sluicemq/sluice/protocol/message"
+)
 
 // mostKeys is how many keys of a latest-wins queue may be ahead of its backlog. The batch that
 // reaches the number is still sent.
 const mostKeys = 4096
 
-// newest has, for each key that has overtaken, the offset of its newest message. A mistake here
+// newest has, for each of some keys, the offset of its newest message. A mistake here
 // would cost a key its last value, so the hash has 128 bits and seeds that nobody knows.
 type newest map[[2]uint64]int64
 
@@ -27,3 +34,23 @@ func (n newest) note(key []byte, offset int64) {
 func (n newest) supersedes(key []byte, offset int64) bool { return n[hashKey(key)] > offset }
 
 func (n newest) full() bool { return len(n) >= mostKeys }
+
+// valueID is equal for messages that can stand in for each other. They have the same key, and go on the same terms: a
+// later one that is delayed, expires sooner or is not retained would not replace the earlier one. ok is false for a
+// message without a key, a request and a reply.
+func valueID(properties []byte, keyProperty string) (id [2]uint64, ok bool) {
+	key, _ := message.Property(properties, keyProperty)
+	if len(key) == 0 || awaited(properties) {
+		return id, false
+	}
+	id = hashKey(key)
+	message.EachProperty(properties, func(name, value []byte) bool {
+		switch string(name) {
+		case mqttprops.Retain, mqttprops.Expiry, outcome.PropertyTTL, duetime.PropertyNotBefore, message.PropertyDelay,
+			message.PropertyTimerDelaySeconds, message.PropertyTimerDelayMillis, message.PropertyTimerDeliverMillis:
+			id[0] += maphash.Comparable(keySeeds[0], [2]string{string(name), string(value)})
+		}
+		return true
+	})
+	return id, true
+}

@@ -209,7 +209,7 @@ func (f *forwarder) steer(p *streams.Policy, end int64) (again time.Duration, er
 
 func (f *forwarder) maySplit(p *streams.Policy, end int64) bool {
 	o := cmp.Or(f.overtaking, &noOvertaking)
-	return p.Order != streams.OrderQueue && f.backlog(end) > fewMessages && f.settings().FreshShare > 0 &&
+	return p.Order != streams.OrderQueue && f.backlog(end) > fewMessages && f.settings().FreshShare > 0 && !f.sweepsKeepUp(p) &&
 		(len(f.splits) == 0 || len(f.splits) < maxSplits && f.splits[0].fits(p)) && !o.newest.full() &&
 		(p.Order == streams.OrderNone || o.keyed || f.lane.set.keyed.Load() < maxKeyed) && f.via.Load().open()
 }
@@ -293,18 +293,22 @@ func (f *forwarder) recallKeys(ctx context.Context) (err error) {
 
 // scan calls visit for the first messages of a span without copying them, and returns where to continue.
 func (f *forwarder) scan(s span, visit func(offset int64, properties []byte, body bodyfield.Body)) (next int64, err error) {
+	return f.lane.set.scan(f.queue, s, visit)
+}
+
+func (s *Set) scan(q *spool.Queue, part span, visit func(offset int64, properties []byte, body bodyfield.Body)) (next int64, err error) {
 	var records spool.Records
 	defer records.Release()
-	result := f.lane.set.read(f.queue, s.from, spool.Limit{Messages: int(min(s.to-s.from, liveBatch)), Bytes: 1 << 20}, nil, &records)
+	result := s.read(q, part.from, spool.Limit{Messages: int(min(part.to-part.from, liveBatch)), Bytes: 1 << 20}, nil, &records)
 	records.Each(func(record []byte) bool {
 		var v message.View
-		if v, err = message.ViewOf(record); err == nil && v.QueueOffset() < s.to {
+		if v, err = message.ViewOf(record); err == nil && v.QueueOffset() < part.to {
 			visit(v.QueueOffset(), v.Properties(), bodyfield.Body{Bytes: v.Body(), Flag: v.SysFlag()})
 		}
 		return err == nil
 	})
-	if err = cmp.Or(result.Err, records.Err(), err); err != nil || result.Next <= s.from {
-		return s.from, readError(f.queue, s.from, result, err)
+	if err = cmp.Or(result.Err, records.Err(), err); err != nil || result.Next <= part.from {
+		return part.from, readError(q, part.from, result, err)
 	}
-	return min(result.Next, s.to), nil
+	return min(result.Next, part.to), nil
 }

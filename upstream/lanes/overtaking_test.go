@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -46,10 +47,10 @@ func TestWhatOvertakesABacklog(t *testing.T) {
 			narrow(t, func(t *testing.T, s *site) {
 				s.policies["t"] = streams.Policy{Order: order}
 				s.start()
-				s.offline(func() { s.put("t", "bulk", 4000); s.put("t", "old", 100) })
-				for range 20 {
-					s.put("t", "new", 1)
-					s.put("t", "old", 1)
+				s.offline(func() { s.put("t", "", 4000); s.put("t", "old", 100) })
+				for range 20 { // requests, which do not supersede each other
+					s.put("t", "new", 1, mqttprops.Response, "r")
+					s.put("t", "old", 1, mqttprops.Response, "r")
 					pass(100 * time.Millisecond)
 				}
 				pass(time.Second)
@@ -103,8 +104,8 @@ func TestLatestWinsWithMoreKeysThanItRemembers(t *testing.T) {
 		s.start()
 		s.drained()
 		wantKeysInOrder(t, s.core.of("t"))
-		want(t, "superseded", s.lost(streams.Superseded), 1)
-		want(t, "messages", s.core.seen().stored, 9001+keys)
+		want(t, "superseded", s.lost(streams.Superseded), 2)
+		want(t, "messages", s.core.seen().stored, 9000+keys)
 	})
 }
 
@@ -185,7 +186,14 @@ func (s *site) torment(seed uint64) (keys []string) {
 		}
 		keys = append(keys, slices.Repeat([]string{key}, n)...)
 	}
-	s.offline(func() { put("0", 400) })
+	burst := func(key string, n int) { // with enough keys for a backlog under latest-wins
+		put(key, n/2)
+		for _, order := range orders {
+			s.putKeys(string(order), "burst", n/2)
+		}
+		keys = append(keys, numberedKeys("burst", n/2)...)
+	}
+	s.offline(func() { burst("0", 800) })
 	pass(time.Second)
 	put("first to overtake", 1)
 	pass(time.Second)
@@ -196,7 +204,7 @@ func (s *site) torment(seed uint64) (keys []string) {
 		case what < 14:
 			s.core.behave([]behaviour{nil, nil, lossy, lossy, refusing, silent}[random.IntN(6)])
 		case what < 17:
-			put(key, 150)
+			burst(key, 150)
 		default:
 			put(key, 1+random.IntN(3))
 		}

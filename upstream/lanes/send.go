@@ -112,12 +112,19 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 	}
 	t.span, t.route = f.nextSpan(track, f.allowedEnd(f.queue.DispatchedMax())), f.route
 	t.barrier = f.barrier()
-	f.markDue()
+	t.policy = f.lane.set.o.Streams.Policy(f.queue.Topic())
+	f.endSweepsLocked(t.policy)
+	if t.policy.Order != streams.LatestWins {
+		f.markDue()
+	} else if !t.empty() && !f.sweepLocked(t) {
+		t.weigh(0, 0)
+		return nil
+	}
 	if t.entry.scheduler.tick.linger.Load() > 0 { // the next linger may begin while the sender is busy
 		f.queue.Unwatch(&f.watch)
 		f.queue.Watch(f.due.Load(), &f.watch)
 	}
-	t.policy, t.previous, t.settled = f.lane.set.o.Streams.Policy(f.queue.Topic()), f.last[track], make(chan struct{})
+	t.previous, t.settled = f.last[track], make(chan struct{})
 	t.backlog = t.to-t.from > fewMessages
 	t.limit.Messages = min(t.limit.Messages, cmp.Or(f.roundReach, t.limit.Messages))
 	if t.sender.BatchLimit != nil {
@@ -195,8 +202,9 @@ func (f *forwarder) fill(ctx context.Context, t *transmission, b *buffer) error 
 	if t.empty() {
 		return nil
 	}
-	found := b.findRecords(f.lane.set.read, f.queue, t.span, t.limit)
-	if !t.enlarge(b.records.Bytes()) {
+	limit := t.readLimit()
+	found := b.findRecords(f.lane.set.read, f.queue, t.span, limit)
+	if b.records.Bytes() > limit.Bytes && !t.enlarge(b.records.Bytes()) {
 		b.records.Release()
 		return nil // the queue gets another permit when memory is free
 	}
@@ -238,7 +246,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 	t.fates = make([]fate, 0, len(b.read))
 	for i := range b.read {
 		m := &b.read[i]
-		full := b.bytes > t.limit.Bytes || t.maxOutgoing > 0 && len(b.out) == t.maxOutgoing
+		full := b.bytes > t.limit.Bytes || len(b.out) == t.limit.Messages || t.maxOutgoing > 0 && len(b.out) == t.maxOutgoing
 		if i > 0 && (full || letters && time.Since(began) > maxHoldingTime) {
 			break
 		}
@@ -249,7 +257,13 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 		switch fate {
 		case superseded:
 			t.superseded = append(t.superseded, m.StoreSize)
+			if newest != nil { // it supersedes nothing, but recallKeys would need space for its key
+				newest.note(t.in.keyOf(m.Properties), 0)
+			}
 		case outgoing:
+			if t.sparse && !reserve(len(m.Body)) {
+				return nil
+			}
 			if err := b.add(m, t.route.Transform, &t.corrections, f.lane.set, reserve); errors.Is(err, lanerule.ErrNoMemory) {
 				return nil // the queue gets another permit when memory is free
 			} else if err != nil {
@@ -287,7 +301,7 @@ func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message
 		return expired, nil
 	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keyOf(m.Properties), m.QueueOffset):
 		return superseded, nil
-	case f.probed.supersede(t.policy, m):
+	case f.probed.supersede(t.policy, m), f.sweptAway(t, m):
 		return superseded, nil
 	case askLetters:
 		taken, err := f.lane.set.o.Letters.Hold(ctx, f.lane.upstream, m, blockingKey(t.policy, m))

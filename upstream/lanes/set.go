@@ -35,6 +35,7 @@ type Set struct {
 	losses  lossQueue
 
 	timestamps *timestamps.Table
+	sweptKeys  atomic.Int64 // that all sweeps track
 
 	operating longlock.Mutex // one change of settings or cursors at a time
 	history   history

@@ -48,12 +48,16 @@ func (f *forwarder) settleLocked(ctx context.Context, t *transmission, r forward
 			f.stayUntil = time.Now().Add(r.RetryAfter + maxStay)
 		}
 		f.noteProbed(t, r.Probed)
+		f.sweeps[t.track].settled(r)
 		f.trackBlockerLocked(t, r)
 	} else if void {
 		f.lane.count(t.entry.scheduler, Counts{Sent: int64(t.outgoing)}, 0)
 	}
 	if o := f.overtaking; o != nil && t.track == mainTrack {
-		o.mainKnown, o.liveRefused = !t.cutShort || r.Blocked != nil, false // a refused message cannot arrive later
+		if t.outgoing > 0 { // skipping a message does not settle an earlier attempt to send it
+			o.mainKnown = !t.cutShort || r.Blocked != nil // a refused message cannot arrive later
+		}
+		o.liveRefused = false
 	} else if o != nil && !void {
 		o.liveRefused = r.Blocked != nil
 	}

@@ -59,6 +59,7 @@ func (s *Set) findSettled(name string, source forward.Source, from, to int64, ma
 		return 0, false
 	}
 	tracks := s.savedTracks(name, c)
+	superseded := s.Superseded(name, q)
 	b := takeBuffer(span{from: from, to: to})
 	defer b.free()
 	for from < to {
@@ -71,7 +72,8 @@ func (s *Set) findSettled(name string, source forward.Source, from, to int64, ma
 		}
 		for i := range b.read {
 			m := &b.read[i]
-			if tracks.trackOf(m) == source.Track && r.wants(m) && !s.isLetter(name, m) && !s.gaveUp(name, m) && match(m) {
+			if tracks.trackOf(m) == source.Track && r.wants(m) && !s.isLetter(name, m) && !s.gaveUp(name, m) &&
+				(superseded == nil || !superseded(m)) && match(m) {
 				return m.QueueOffset, true
 			}
 		}

@@ -44,7 +44,7 @@ type Counts struct {
 	Parked     int64 `json:"parked"`     // rejected permanently, now dead letters
 	Held       int64 `json:"held"`       // put aside behind a blocked key
 	Filtered   int64 `json:"filtered"`   // not wanted by the rule's filter
-	Superseded int64 `json:"superseded"` // left out because a newer value went first
+	Superseded int64 `json:"superseded"` // left out because a newer value goes in their place
 	Failures   int64 `json:"failures"`   // attempts (not messages) that failed
 	Expired    int64 `json:"expired"`    // left out because their MQTT Message Expiry Interval was over
 }

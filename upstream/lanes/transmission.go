@@ -39,7 +39,7 @@ type transmission struct {
 	probe       *outage // whose end it is to find
 	shared      bool    // it is charged to the fresh share
 	bytes       int64   // of records
-	unsent      int64   // bytes that only take memory, because the batch looks ahead
+	unsent      int64   // bytes that only take memory, because the batch looks ahead or is sparse
 	messages    int     // that were given to the sender
 	compression float64 // expected until it is sent
 	charged     int64   // to rate and budget, as an estimate
@@ -69,6 +69,7 @@ type transmission struct {
 	maxOutgoing int     // that one round trip carries, or 0; see forward.Features.BatchLimit and cutToRound
 	full        bool    // the permit's limit has left messages for the next batch
 	backlog     bool    // see forward.Batch
+	sparse      bool    // its sweep skips messages; see readLimit
 	looksAhead  bool    // see forward.Batch
 	borrowed    int64   // offset of a distant message of the other track, or 0; see addDistant
 
@@ -214,8 +215,11 @@ func (t *transmission) reserve(b *buffer, bytes int) bool {
 // weigh records how many bytes were read, and how many of them will be sent.
 func (t *transmission) weigh(read, outgoing int) {
 	t.locked(func(*scheduler) {
-		if t.looksAhead && t.outgoing > 0 { // it sends one message
+		probe := t.looksAhead && t.outgoing > 0
+		if probe { // it sends one message
 			outgoing /= t.outgoing
+		}
+		if probe || t.sparse {
 			t.unsent = int64(read - outgoing)
 			t.queue.bufferedBytes += t.unsent
 		}

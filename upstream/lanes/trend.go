@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // This file finds the backlogs that cannot catch up although their upstream works.
@@ -92,7 +93,7 @@ func (s *Set) sampleTrends(old map[*lane]*trend) map[*lane]*trend {
 	trends := map[*lane]*trend{}
 	for l, forwarders := range s.activeLanes() {
 		backlog := backlogOf(forwarders)
-		if backlog == 0 {
+		if backlog == 0 || s.sweepsSuffice(l, forwarders) {
 			continue
 		}
 		limit := l.bottleneck(forwarders)
@@ -108,6 +109,12 @@ func (s *Set) sampleTrends(old map[*lane]*trend) map[*lane]*trend {
 		trends[l] = t
 	}
 	return trends
+}
+
+// sweepsSuffice reports whether latest-wins leaves one message of each key to send, however long the lane's backlog is.
+func (s *Set) sweepsSuffice(l *lane, forwarders []*forwarder) bool {
+	unbounded := func(f *forwarder) bool { return !f.bounded.Load() && backlogOf([]*forwarder{f}) > 0 }
+	return s.o.Streams.Policy(l.topic).Order == streams.LatestWins && !slices.ContainsFunc(forwarders, unbounded)
 }
 
 func (l *lane) sample(forwarders []*forwarder) sample {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/mqttprops"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -184,9 +185,9 @@ func TestSkipSendsNoOldValueAfterAProbe(t *testing.T) {
 	simulate(t, func(t *testing.T, s *site) {
 		s.policies["t"] = streams.Policy{Order: streams.LatestWins}
 		response := s.startWithWebhook(http.StatusBadRequest)
-		s.put("t", "bad", 20)
-		pass(time.Minute) // from now on, a probe takes the newest message
-		s.put("t", "good", 5)
+		s.putKeys("t", "bad", 20)
+		pass(time.Minute)                              // from now on, a probe takes the newest message
+		s.put("t", "good", 5, mqttprops.Response, "r") // requests, which no sweep skips
 		for s.Status().Upstreams[0].LastAccepted.IsZero() {
 			pass(time.Second)
 		}

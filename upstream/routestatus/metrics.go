@@ -89,7 +89,7 @@ func (s series) upstream(u Upstream) {
 	s.Count("lane_parked_messages_total", u.Parked, "Messages that the upstream rejected permanently, and that became dead letters.")
 	s.Count("lane_held_messages_total", u.Held, "Messages blocked by a dead letter with the same ordering key.")
 	s.Count("lane_filtered_messages_total", u.Filtered, "Messages skipped by a route's filter, or because they came from this upstream.")
-	s.Count("lane_superseded_messages_total", u.Superseded, "Messages skipped because a newer value was forwarded first.")
+	s.Count("lane_superseded_messages_total", u.Superseded, "Messages skipped for a newer value of their key.")
 	s.Count("lane_expired_messages_total", u.Expired, "Messages not sent to an MQTT server because their Message Expiry Interval was over.")
 	s.Count("lane_failures_total", u.Failures, "Attempts that the upstream did not accept completely.")
 }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/sluicemq/sluice/spool"
 )
@@ -12,6 +13,8 @@ const (
 	// maxOpenGaps bounds the gaps that wait with a range. Further ones are summed up by stream,
 	// cause and reader.
 	maxOpenGaps = 512
+	// maxOpenSuperseded takes its place for superseded messages, whose gaps stay open for long.
+	maxOpenSuperseded = 32
 	// keptGaps is how many records stay in the book after they were put into GapTopic.
 	keptGaps = 100
 )
@@ -71,6 +74,16 @@ func (b *book) waiting() []Gap {
 	return b.Gaps[sort.Search(len(b.Gaps), func(i int) bool { return b.Gaps[i].Number == 0 || b.Gaps[i].Number > b.Published }):]
 }
 
+// due counts the waiting gaps that are not deferred.
+func (b *book) due(now time.Time) (n int) {
+	for _, g := range b.waiting() {
+		if !g.deferred(now) {
+			n++
+		}
+	}
+	return n
+}
+
 // add accounts for a loss.
 func (b *book) add(g Gap) {
 	b.sum(&g, Loss{g.Count, g.Bytes, g.Arrived})
@@ -80,9 +93,12 @@ func (b *book) add(g Gap) {
 	if g.Count == g.To-g.From {
 		g.solid = g.Count
 	}
-	if g.Input != "" {
+	switch {
+	case g.Input != "":
 		b.place(g, maxOpenSkips)
-	} else {
+	case g.Cause == Superseded:
+		b.place(g, maxOpenSuperseded)
+	default:
 		b.place(g, maxOpenGaps)
 	}
 }
@@ -134,9 +150,13 @@ func (b *book) sum(g *Gap, more Loss) {
 	}
 }
 
-// forget keeps so many of the published gaps.
+// forget keeps so many of the published gaps. Those of superseded messages go first, so that they displace no loss.
 func (b *book) forget(keep int) {
-	b.Gaps = b.Gaps[max(len(b.Gaps)-len(b.waiting())-keep, 0):]
+	published := len(b.Gaps) - len(b.waiting())
+	for ; published > keep; published-- {
+		i := max(slices.IndexFunc(b.Gaps[:published], func(g Gap) bool { return g.Cause == Superseded }), 0)
+		b.Gaps = slices.Delete(b.Gaps, i, i+1)
+	}
 }
 
 // condense gives up the ranges of the open gaps, and keeps their counts.

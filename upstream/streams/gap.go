@@ -23,7 +23,7 @@ const (
 	Expired    Cause = "expired"       // their time to live was over
 	Deleted    Cause = "topic-deleted" // an operator deleted their topic
 	Discarded  Cause = "discarded"     // an operator gave up their stream or upstream
-	Superseded Cause = "superseded"    // newer ones with their keys were forwarded
+	Superseded Cause = "superseded"    // newer ones with their keys go in their place
 	Damaged    Cause = "damaged"       // they cannot be read from the disk
 	DeadLetter Cause = "dead-letter"   // an upstream refused them, and they were dropped
 
@@ -68,6 +68,15 @@ type Gap struct {
 	StoredTo   time.Time `json:"stored_to,omitzero"`
 
 	solid int64 // so many offsets before To are known to be given up without exception
+}
+
+// supersededEvery is how long a gap of superseded messages stays open. More records could cost more than those messages.
+const supersededEvery = time.Hour
+
+// deferred reports whether the gap is not to be published yet. It goes by the wall clock, so that restarts do not prolong
+// the wait. A step of the clock can only shorten it, or repeat a part.
+func (g *Gap) deferred(now time.Time) bool {
+	return g.Cause == Superseded && g.Number == 0 && now.Sub(g.Time).Abs() < supersededEvery
 }
 
 func (g *Gap) sameKind(o *Gap) bool {

@@ -146,3 +146,49 @@ func TestAccountsSurviveDeletionsAndChangesUnderSends(t *testing.T) {
 		}
 	})
 }
+
+func TestSupersededMessagesTakeOneRecordAnHour(t *testing.T) {
+	bubble(t, with(Policy{Order: LatestWins}), func(t *testing.T, s *site) {
+		for minute := range int64(70) {
+			must(t, s.Lost(t.Context(), Gap{Topic: "t", From: 10 * minute, To: 10*minute + 9, Cause: Superseded, Upstream: "core"}))
+			if waiting := s.Status().GapsWaiting; minute < 60 && waiting > 0 {
+				t.Fatalf("%d records wait in minute %d, which would hold up a drain", waiting, minute)
+			}
+			switch minute {
+			case 20:
+				s = s.restart()
+			case 30:
+				must(t, s.Lost(t.Context(), Gap{Topic: "t-2", To: 1, Cause: Damaged, Upstream: "core"}))
+			case 40:
+				if g := s.published(); len(g) != 1 || g[0].Cause != Damaged || g[0].Number != 1 {
+					t.Fatalf("records %+v", g)
+				}
+				s.forward("core", GapTopic, 1)
+			}
+			pass(time.Minute + time.Second)
+		}
+		if g := s.published(); len(g) != 2 || g[1].Cause != Superseded || g[1].Number != 2 || g[1].Count != 61*9 {
+			t.Errorf("records %+v", g)
+		}
+	})
+}
+
+func TestSupersededMessagesDisplaceNoLoss(t *testing.T) {
+	b := new(book).clone()
+	b.add(Gap{Stream: "s", Topic: "t", To: 2, Count: 2, Cause: Expired})
+	for i := range maxOpenGaps {
+		b.add(Gap{Stream: "s", Topic: "t", Queue: int32(i), To: 2, Count: 2, Cause: Superseded})
+	}
+	b.add(Gap{Stream: "s", Topic: "t", From: 2, To: 4, Count: 2, Cause: Damaged})
+	if len(b.Gaps) != maxOpenSuperseded+2 {
+		t.Errorf("%d gaps are open", len(b.Gaps))
+	}
+	for i := range b.Gaps {
+		b.Published++
+		b.Gaps[i].Number = b.Published
+	}
+	b.forget(2)
+	if len(b.Gaps) != 2 || b.Gaps[0].Cause != Expired || b.Gaps[1].To != 4 {
+		t.Errorf("kept %+v", b.Gaps)
+	}
+}

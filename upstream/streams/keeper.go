@@ -46,7 +46,7 @@ func (t *Table) runKeeper(ctx context.Context, gaps wake.Signal) {
 	for ctx.Err() == nil {
 		next := time.Now().Add(t.round())
 		t.shedAhead(ctx)
-		if len(t.ledger.read().waiting()) > 0 {
+		if t.ledger.read().due(t.o.Now()) > 0 {
 			gaps.Notify()
 		}
 		t.awaitRound(ctx, next)

@@ -53,7 +53,7 @@ func (t *Table) stamp(g Gap) Gap {
 }
 
 func (t *Table) record(b *book, g Gap) {
-	if len(b.waiting()) == 0 {
+	if b.due(t.o.Now()) == 0 {
 		t.heard.Store(false)
 	}
 	b.add(g)

@@ -30,7 +30,7 @@ const (
 func (t *Table) runPublisher(ctx context.Context, waiting wake.Signal) {
 	failing := false
 	for waiting.Wait(ctx) {
-		for since := time.Now(); len(t.ledger.read().waiting()) > 0; {
+		for since := time.Now(); t.ledger.read().due(t.o.Now()) > 0; {
 			pause := roundEvery
 			if t.publishable(time.Since(since)) {
 				err := t.publish(ctx)
@@ -90,7 +90,7 @@ func (t *Table) publish(ctx context.Context) error {
 	return cmp.Or(t.ledger.flush(), err)
 }
 
-// number returns the gaps that are numbered and not published. Without any it closes the open ones.
+// number returns the gaps that are numbered and not published. Without any it closes the open ones that are due.
 func (t *Table) number() ([]Gap, error) {
 	t.work.Lock()
 	defer t.work.Unlock()
@@ -98,10 +98,17 @@ func (t *Table) number() ([]Gap, error) {
 	if b := t.ledger.read(); b.Numbered == b.Published {
 		err := t.ledger.write(func(b *book) {
 			open := b.waiting()
-			for i := range open {
+			var closed, deferred []Gap
+			for _, g := range open {
+				if g.deferred(t.o.Now()) {
+					deferred = append(deferred, g)
+					continue
+				}
 				b.Numbered++
-				open[i].Number, open[i].ID = b.Numbered, fmt.Sprintf("%016X%016X", rand.Uint64(), rand.Uint64())
+				g.Number, g.ID = b.Numbered, fmt.Sprintf("%016X%016X", rand.Uint64(), rand.Uint64())
+				closed = append(closed, g)
 			}
+			copy(open, append(closed, deferred...))
 		})
 		if err != nil {
 			return nil, err

@@ -15,7 +15,7 @@ import (
 type Status struct {
 	Streams     []StreamStatus `json:"streams"`
 	Gaps        int64          `json:"gaps"`            // records since the store was made, the waiting ones included
-	GapsWaiting int            `json:"gaps_waiting"`    // that are not in GapTopic yet
+	GapsWaiting int            `json:"gaps_waiting"`    // that are due, and not in GapTopic yet
 	Error       string         `json:"error,omitempty"` // why limits are not kept or gaps not written just now
 }
 
@@ -55,7 +55,7 @@ func (t *Table) Status() Status {
 	defer t.wake.Notify() // cursors that were made or removed unannounced count the next time
 	t.noteAges()
 	b := t.ledger.read()
-	status := Status{GapsWaiting: len(b.waiting()), Gaps: b.Published + int64(len(b.waiting()))}
+	status := Status{GapsWaiting: b.due(t.o.Now()), Gaps: b.Published + int64(len(b.waiting()))}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.trouble != nil {

@@ -179,7 +179,7 @@ func (r *Rescue) countGaps() {
 		r.Damaged = append(r.Damaged, "the gap records: "+err.Error())
 	}
 	for _, g := range ledger.Gaps {
-		if g.Number == 0 || g.Number > ledger.Published {
+		if g.Number == 0 && g.Cause != streams.Superseded || g.Number > ledger.Published {
 			r.Left.Add(undelivered.GapRecord, "", 1)
 		}
 	}
