@@ -140,9 +140,9 @@ func TestDiskFullToTheByteTakesGapsAndRecoversByItself(t *testing.T) {
 		s.refused("t", 1, 1, protocol.ServiceNotAvailable, "spool full")
 		pass(10 * time.Second)
 		for i := range int32(60) { // more than the file has room for
-			must(t, s.Lost(t.Context(), Gap{Topic: "t-2", Queue: i, To: 1, Cause: Superseded}))
+			must(t, s.Lost(t.Context(), Gap{Topic: "t-2", Queue: i, To: 1, Cause: Damaged}))
 		}
-		if saved, err := ReadGaps(s.o.Dir); err != nil || saved.Lost["s"][Expired].Messages != 5 || saved.Lost["s"][Superseded].Messages != 60 {
+		if saved, err := ReadGaps(s.o.Dir); err != nil || saved.Lost["s"][Expired].Messages != 5 || saved.Lost["s"][Damaged].Messages != 60 {
 			t.Fatalf("the file has %+v, %v", saved.Lost, err)
 		}
 		time.AfterFunc(time.Second, func() { disk.SetHook(nil); disk.SetFree(1 << 39) })

@@ -173,6 +173,27 @@ func TestSupersededMessagesTakeOneRecordAnHour(t *testing.T) {
 	})
 }
 
+func TestGrowthOfASupersededGapIsSavedSeldom(t *testing.T) {
+	bubble(t, with(Policy{Order: LatestWins}), func(t *testing.T, s *site) {
+		saved := func() int64 {
+			gaps, err := ReadGaps(s.o.Dir)
+			must(t, err)
+			return gaps.Lost["s"][Superseded].Messages
+		}
+		for minute, want := range []int64{1, 1, 1, 1, 1, 6, 6} {
+			must(t, s.Lost(t.Context(), Gap{Topic: "t", From: int64(minute), To: int64(minute + 1), Cause: Superseded, Upstream: "core"}))
+			pass(time.Minute)
+			if got := saved(); got != want || s.LostTo(Superseded) != int64(minute+1) {
+				t.Errorf("minute %d: %d are saved and %d counted, want %d saved", minute, got, s.LostTo(Superseded), want)
+			}
+		}
+		s.stop()
+		if got := saved(); got != 7 {
+			t.Errorf("%d are saved after the stop", got)
+		}
+	})
+}
+
 func TestSupersededMessagesDisplaceNoLoss(t *testing.T) {
 	b := new(book).clone()
 	b.add(Gap{Stream: "s", Topic: "t", To: 2, Count: 2, Cause: Expired})

@@ -35,6 +35,7 @@ func (t *Table) Run(ctx context.Context) error {
 	t.work.Lock()
 	defer t.work.Unlock()
 	t.creditArrivals()
+	t.ledger.unsaved = t.ledger.unsaved || t.ledger.lagging
 	if err := errors.Join(t.ledger.flush(), t.timeline.save()); err != nil {
 		t.log.Warn("cannot save the state of the streams; a restart uses the last saved one", "err", err)
 	}

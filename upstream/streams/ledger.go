@@ -23,6 +23,8 @@ type ledger struct {
 	file    *state.File
 	book    atomic.Pointer[book]
 	unsaved bool
+	savedAt time.Time
+	lagging bool // the file lacks a change that can wait for the next write
 }
 
 func openLedger(f *state.File) (*ledger, error) {
@@ -50,7 +52,15 @@ func (l *ledger) write(change func(*book)) error {
 		return fmt.Errorf("cannot save the list of gaps: %w", err)
 	}
 	l.book.Store(b)
+	l.savedAt, l.lagging = time.Now(), false
 	return nil
+}
+
+// noteLazily lets a change count at once, and leaves it to the next write or to a clean shutdown.
+func (l *ledger) noteLazily(change func(*book)) {
+	unsaved := l.unsaved
+	l.note(change)
+	l.unsaved, l.lagging = unsaved, true
 }
 
 // note lets a change count at once; flush makes it durable.

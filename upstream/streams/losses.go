@@ -11,10 +11,14 @@ import (
 	"github.com/sluicemq/sluice/spool/segment"
 )
 
+// saveSupersededEvery is how often the growth of a gap of superseded messages is saved. It can grow with each round trip,
+// and a write for each would wear out a flash disk.
+const saveSupersededEvery = 5 * time.Minute
+
 // Lost accounts for a loss that the caller found, who passes the messages only after it has
 // returned nil. Stream and times are filled in, and a Count of 0 is the whole range. The gap is
 // durable then, unless the disk has no room even for that: a full disk has to drain, and the gap
-// is written as soon as it can be.
+// is written as soon as it can be. Superseded messages that join an open gap are saved later.
 func (t *Table) Lost(ctx context.Context, g Gap) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -35,6 +39,11 @@ func (t *Table) Lost(ctx context.Context, g Gap) error {
 	}
 	now.cutKnownStart(&g)
 	add := func(b *book) { t.record(b, g) }
+	joins := func(o Gap) bool { return o.Number == 0 && (o.sameKind(&g) || o.Cause == g.Cause && o.Topic == "") }
+	if g.Cause == Superseded && time.Since(t.ledger.savedAt) < saveSupersededEvery && slices.ContainsFunc(now.Gaps, joins) {
+		t.ledger.noteLazily(add)
+		return nil
+	}
 	err := t.ledger.write(add)
 	if segment.NoSpace(err) {
 		t.ledger.note(add)
