@@ -77,7 +77,7 @@ func (f *forwarder) findDistant(t *transmission, b *buffer, track int) int64 {
 	}
 	fits := func(offset int64, properties []byte, body bodyfield.Body) bool {
 		return offset >= rest.from && !ahead.Tried[offset] && f.stretch(offset, openEnd).in.track(properties) == track && t.route.wantsContent(properties, body) &&
-			!f.sweeps[t.track].supersedes(offset, properties)
+			!f.sweeps[t.track].supersedes(offset, properties, body)
 	}
 	if t.policy.Poison == streams.BlockKey { // only the first message of a key may go, and those on the way hide their keys
 		keys, last := make(keyMap, keyMapBytes), int64(0)
@@ -136,8 +136,7 @@ func (v probedValues) supersede(p *streams.Policy, m *message.Message) bool {
 	if m.QueueOffset >= v.to || p.Order != streams.LatestWins {
 		return false
 	}
-	key, _ := message.Property(m.Properties, p.OrderingKey)
-	return v.newest.supersedes(key, m.QueueOffset)
+	return v.newest.supersedes(keySourceOf(p).of(m), m.QueueOffset)
 }
 
 // noteProbed records a probe among the probedValues. p may be nil.
@@ -150,8 +149,7 @@ func (f *forwarder) noteProbed(t *transmission, p *forward.Probed) {
 	}
 	m, _ := f.readOne(p.Offset)
 	if m != nil {
-		key, _ := message.Property(m.Properties, t.policy.OrderingKey)
-		f.probed.newest.note(key, p.Offset)
+		f.probed.newest.note(keySourceOf(t.policy).of(m), p.Offset)
 		f.probed.to = max(f.probed.to, p.Offset)
 	}
 }

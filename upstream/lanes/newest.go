@@ -2,16 +2,42 @@ package lanes
 
 import (
 	"hash/maphash"
+	"slices"
 
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 // mostKeys is how many keys of a latest-wins queue may be ahead of its backlog. The batch that
 // reaches the number is still sent.
 const mostKeys = 4096
+
+// A keySource says where the messages of a latest-wins queue have their keys.
+type keySource struct {
+	property string
+	field    bodyfield.Path // if set, it counts instead: a RocketMQ producer's sharding key may be the same for several devices
+}
+
+func keySourceOf(p *streams.Policy) keySource { return keySource{p.OrderingKey, p.KeyField} }
+
+func (k keySource) of(m *message.Message) []byte { return k.ofContent(m.Properties, bodyfield.Of(m)) }
+
+// ofContent returns a message's key, which is empty if it has none. Equal keys of different edges differ.
+func (k keySource) ofContent(properties []byte, body bodyfield.Body) []byte {
+	key, _ := message.Property(properties, k.property)
+	if k.field != "" {
+		key = body.Field(k.field).Text()
+	}
+	if edge := origin.Of(properties); len(edge) > 0 && len(key) > 0 {
+		return slices.Concat(edge, []byte{0x02}, key)
+	}
+	return key
+}
 
 // newest has, for each of some keys, the offset of its newest message. A mistake here
 // would cost a key its last value, so the hash has 128 bits and seeds that nobody knows.
@@ -38,8 +64,8 @@ func (n newest) full() bool { return len(n) >= mostKeys }
 // valueID is equal for messages that can stand in for each other. They have the same key, and go on the same terms: a
 // later one that is delayed, expires sooner or is not retained would not replace the earlier one. ok is false for a
 // message without a key, a request and a reply.
-func valueID(properties []byte, keyProperty string) (id [2]uint64, ok bool) {
-	key, _ := message.Property(properties, keyProperty)
+func (k keySource) valueID(properties []byte, body bodyfield.Body) (id [2]uint64, ok bool) {
+	key := k.ofContent(properties, body)
 	if len(key) == 0 || awaited(properties) {
 		return id, false
 	}

@@ -196,7 +196,7 @@ func (f *forwarder) steer(p *streams.Policy, end int64) (again time.Duration, er
 	case !f.lag.behind || time.Now().Before(o.splitAfter):
 		return liveAge, nil
 	}
-	s := split{From: end, To: openEnd, Order: p.Order, Key: p.OrderingKey}
+	s := split{From: end, To: openEnd, Order: p.Order, Key: p.OrderingKey, Field: p.KeyField}
 	o.liveLag = lag{}
 	f.setKeyed(p.Order != streams.OrderNone)
 	if s.whole() {
@@ -279,7 +279,7 @@ func (f *forwarder) recallKeys(ctx context.Context) (err error) {
 			f.lane.set.planner.progressed(f)
 			part.from, err = f.scan(part, func(offset int64, properties []byte, body bodyfield.Body) {
 				if f.route.wantsContent(properties, body) {
-					found.note(s.keyOf(properties), offset)
+					found.note(s.keySource().ofContent(properties, body), offset)
 				}
 			})
 		}

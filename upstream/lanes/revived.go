@@ -165,26 +165,27 @@ func (f *forwarder) readRevived(ctx context.Context, r *route, due streams.Suspe
 		}
 	}
 	if policy.Order == streams.LatestWins {
-		out, err = f.withoutSuperseded(out, r, &split{Key: policy.OrderingKey}, due.To)
+		out, err = f.withoutSuperseded(out, r, keySourceOf(policy), due.To)
 	}
 	return out, to, err
 }
 
 // withoutSuperseded leaves out the messages whose key occurs again from an offset on, since that value may be upstream.
-func (f *forwarder) withoutSuperseded(ms []message.Message, r *route, by *split, from int64) (_ []message.Message, err error) {
+func (f *forwarder) withoutSuperseded(ms []message.Message, r *route, by keySource, from int64) (_ []message.Message, err error) {
 	found := newest{}
 	for i := range ms {
-		found.note(by.keyOf(ms[i].Properties), 0)
+		found.note(by.of(&ms[i]), 0)
 	}
 	for later := (span{from: from, to: f.queue.DispatchedMax()}); !later.empty() && err == nil; {
 		later.from, err = f.scan(later, func(offset int64, properties []byte, body bodyfield.Body) {
-			_, asked := found[hashKey(by.keyOf(properties))]
+			key := by.ofContent(properties, body)
+			_, asked := found[hashKey(key)]
 			if asked && r.wantsContent(properties, body) {
-				found.note(by.keyOf(properties), offset)
+				found.note(key, offset)
 			}
 		})
 	}
-	return slices.DeleteFunc(ms, func(m message.Message) bool { return found.supersedes(by.keyOf(m.Properties), m.QueueOffset) }), err
+	return slices.DeleteFunc(ms, func(m message.Message) bool { return found.supersedes(by.of(&m), m.QueueOffset) }), err
 }
 
 // reportRevived reports the messages in [from, to) that another track may have sent or overtaken.

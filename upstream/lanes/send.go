@@ -258,7 +258,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 		case superseded:
 			t.superseded = append(t.superseded, m.StoreSize)
 			if newest != nil { // it supersedes nothing, but recallKeys would need space for its key
-				newest.note(t.in.keyOf(m.Properties), 0)
+				newest.note(t.in.keySource().of(m), 0)
 			}
 		case outgoing:
 			if t.sparse && !reserve(len(m.Body)) {
@@ -273,7 +273,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 				return f.park(ctx, t, m, &forward.RejectedError{Reason: err.Error()})
 			}
 			if newest != nil {
-				newest.note(t.in.keyOf(m.Properties), m.QueueOffset)
+				newest.note(t.in.keySource().of(m), m.QueueOffset)
 			}
 		}
 		t.fates = append(t.fates, fate)
@@ -299,7 +299,7 @@ func (f *forwarder) fateOnTrack(ctx context.Context, t *transmission, m *message
 		return filtered, nil
 	case t.sender.MQTT && f.lane.set.hasExpired(m):
 		return expired, nil
-	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keyOf(m.Properties), m.QueueOffset):
+	case t.track == mainTrack && o != nil && len(o.newest) > 0 && o.newest.supersedes(f.splits[0].keySource().of(m), m.QueueOffset):
 		return superseded, nil
 	case f.probed.supersede(t.policy, m), f.sweptAway(t, m):
 		return superseded, nil

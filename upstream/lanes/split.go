@@ -4,6 +4,7 @@ import (
 	"hash/crc32"
 	"math"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/streams"
 )
@@ -24,11 +25,12 @@ const (
 // A split is a stretch of a queue whose messages overtake those before it, on the live track.
 // Which of them do follows from the split and the message alone, so it is the same after a crash.
 type split struct {
-	From  int64         `json:"from"`
-	To    int64         `json:"to"` // openEnd while new messages join it
-	Order streams.Order `json:"order"`
-	Key   string        `json:"key"`            // the property
-	Stay  keyMap        `json:"stay,omitempty"` // under OrderKey, the keys that had a backlog
+	From  int64          `json:"from"`
+	To    int64          `json:"to"` // openEnd while new messages join it
+	Order streams.Order  `json:"order"`
+	Key   string         `json:"key"`             // the property
+	Field bodyfield.Path `json:"field,omitempty"` // see keySource
+	Stay  keyMap         `json:"stay,omitempty"`  // under OrderKey, the keys that had a backlog
 }
 
 // whole tells whether all its messages overtake.
@@ -47,7 +49,11 @@ func (s *split) track(properties []byte) int {
 	return mainTrack
 }
 
-func (s *split) fits(p *streams.Policy) bool { return s.Order == p.Order && s.Key == p.OrderingKey }
+func (s *split) fits(p *streams.Policy) bool {
+	return s.Order == p.Order && s.keySource() == keySourceOf(p)
+}
+
+func (s *split) keySource() keySource { return keySource{s.Key, s.Field} }
 
 // A keyMap has a bit for each hash of a key. A key that is in it by mistake only waits longer.
 type keyMap []byte

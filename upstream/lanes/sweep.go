@@ -28,7 +28,7 @@ const (
 // finds that again.
 type sweep struct {
 	route *route
-	key   string // the property
+	key   keySource
 	began time.Time
 
 	from, surveyed, to int64
@@ -40,7 +40,7 @@ type sweep struct {
 }
 
 func newSweep(r *route, p *streams.Policy, from, to int64) *sweep {
-	return &sweep{route: r, key: p.OrderingKey, began: time.Now(), from: from, surveyed: from, to: to, newest: newest{}}
+	return &sweep{route: r, key: keySourceOf(p), began: time.Now(), from: from, surveyed: from, to: to, newest: newest{}}
 }
 
 // kept returns how many of the surveyed messages are to be sent.
@@ -54,7 +54,7 @@ func (w *sweep) survey(s *Set, q *spool.Queue, maxKeys int) {
 		if !w.route.wantsContent(properties, body) {
 			return
 		}
-		id, ok := valueID(properties, w.key)
+		id, ok := w.key.valueID(properties, body)
 		_, tracked := w.newest[id]
 		if ok && (tracked || len(w.newest) < maxKeys) {
 			w.newest[id] = offset
@@ -69,11 +69,11 @@ func (w *sweep) survey(s *Set, q *spool.Queue, maxKeys int) {
 }
 
 // supersedes reports whether the sweep sends a later message in place of this one. w may be nil.
-func (w *sweep) supersedes(offset int64, properties []byte) bool {
+func (w *sweep) supersedes(offset int64, properties []byte, body bodyfield.Body) bool {
 	if w == nil {
 		return false
 	}
-	id, ok := valueID(properties, w.key)
+	id, ok := w.key.valueID(properties, body)
 	return ok && w.newest[id] > offset
 }
 
@@ -139,7 +139,7 @@ func (f *forwarder) endSweepsLocked(p *streams.Policy) {
 		if w == nil {
 			continue
 		}
-		if p == nil || p.Order != streams.LatestWins || p.OrderingKey != w.key || f.route != w.route || f.spanFrom(track, 0, openEnd).from >= w.to {
+		if p == nil || p.Order != streams.LatestWins || keySourceOf(p) != w.key || f.route != w.route || f.spanFrom(track, 0, openEnd).from >= w.to {
 			f.lane.set.sweptKeys.Add(-int64(len(w.newest)))
 			f.sweeps[track] = nil
 		}
@@ -158,7 +158,7 @@ func (f *forwarder) sweepsKeepUp(p *streams.Policy) bool {
 
 // sweptAway reports whether the sweep of a batch skips m. It does not while a producer waits for m to reach the upstream.
 func (f *forwarder) sweptAway(t *transmission, m *message.Message) bool {
-	return f.sweeps[t.track].supersedes(m.QueueOffset, m.Properties) &&
+	return f.sweeps[t.track].supersedes(m.QueueOffset, m.Properties, bodyfield.Of(m)) &&
 		(t.policy.Ack != protocol.LevelUpstream || f.lane.set.o.Streams.Age(m.PhysicalOffset).Certain >= t.policy.AckTimeout)
 }
 
@@ -191,7 +191,7 @@ func (s *Set) Superseded(upstream string, q *spool.Queue) func(*message.Message)
 		for w.surveyed < w.to {
 			w.survey(s, q, maxSetKeys)
 		}
-		id, ok := valueID(m.Properties, w.key)
+		id, ok := w.key.valueID(m.Properties, bodyfield.Of(m))
 		return ok && w.newest[id] != m.QueueOffset // also for a key that is not tracked
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -175,6 +176,7 @@ func TestWhatALaterMessageSupersedes(t *testing.T) {
 		"filtered":        {nil, []string{"unwanted", "1"}, "[0]"},
 		"local":           {nil, []string{PropertyLocal, "unchanged"}, "[0]"},
 		"from there":      {nil, []string{PropertyFrom, "core"}, "[0]"},
+		"another edge":    {[]string{origin.Property, "site-1"}, []string{origin.Property, "site-2"}, "[0 1]"},
 		"not retained":    {[]string{mqttprops.Retain, "1"}, nil, "[0 1]"},
 		"expiring":        {nil, []string{mqttprops.Expiry, "1"}, "[0 1]"},
 		"expiring sooner": {[]string{outcome.PropertyTTL, "9"}, []string{outcome.PropertyTTL, "1"}, "[0 1]"},
@@ -194,6 +196,27 @@ func TestWhatALaterMessageSupersedes(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestKeyAndFilterOfASweepMayBeFieldsOfTheBody(t *testing.T) {
+	latestWins(t, func(t *testing.T, s *site) {
+		s.policies["t"] = streams.Policy{Order: streams.LatestWins, KeyField: "id"}
+		s.settings.Rules[0].Filter = "body.unwanted IS NULL"
+		s.start()
+		s.offline(func() {
+			var b spool.Batch
+			for _, body := range []string{`{"id":1}`, `{"id":2}`, `{}`, `{"id":1}`, `{}`, `{"id":2,"unwanted":1}`} {
+				m := message.Message{Body: []byte(body)}
+				m.SetProperty("k", "the producer's")
+				_, err := b.Add(s.spool.Queue("t", 0), &m)
+				s.must(err)
+			}
+			s.must(s.spool.Append(&b))
+			s.must(s.spool.WaitDurable(t.Context(), b.End()))
+		})
+		s.drained()
+		want(t, "offsets", fmt.Sprint(offsetsOf(s.core.of("t"))), "[1 2 3 4]")
+	})
 }
 
 func TestReloadedFilterAppliesToTheRestOfASweep(t *testing.T) {
