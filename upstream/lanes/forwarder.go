@@ -43,6 +43,8 @@ type forwarder struct {
 	via             atomic.Pointer[entry]    // that got the last acknowledgement; nil without an activity
 
 	due, dueBytes atomic.Int64 // the queue's end and Tail.Bytes at the last markDue
+	lingering     skipCount
+	skipsNone     atomic.Bool // the route has sent all of a long batch, and skipped no message since
 
 	// mu is held over disk I/O, but never while a sender runs. Use lock and unlock.
 	mu        longlock.Mutex

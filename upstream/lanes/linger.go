@@ -39,10 +39,19 @@ type tick struct {
 	due     time.Time
 	waiting map[*forwarder]amount
 	total   amount
+	skipped amount // the part of total that the routes are known not to send; see skipped.go
+	check   bool   // total may fill a batch, so the timer counts the skipped messages
 }
 
 // An amount is a number of messages and the bytes of their records.
 type amount struct{ messages, bytes int64 }
+
+func (a amount) plus(b amount) amount  { return amount{a.messages + b.messages, a.bytes + b.bytes} }
+func (a amount) minus(b amount) amount { return amount{a.messages - b.messages, a.bytes - b.bytes} }
+
+func (a amount) fills(batch spool.Limit) bool {
+	return a.messages >= int64(batch.Messages) || a.bytes >= int64(batch.Bytes)
+}
 
 // awaited reports whether a message is a request or a reply.
 func awaited(properties []byte) bool {
@@ -96,18 +105,54 @@ func (f *forwarder) awaitTick() bool {
 	case k.waiting == nil:
 		k.waiting, k.due = map[*forwarder]amount{}, time.Now().Add(linger)
 		k.timer = time.AfterFunc(min(linger, spaceCheck), func() {
-			if !k.extend(f.lane.set.spool) {
+			if k.isFull(s.settings.Load().Limit) || !k.extend(f.lane.set.spool) {
 				s.sendTick()
 			}
 		})
 	}
 	k.waiting[f] = now
-	k.total = amount{k.total.messages + now.messages - before.messages, k.total.bytes + now.bytes - before.bytes}
-	if k.total.messages >= min(int64(batch.Messages), cmp.Or(p.MaxMessages, math.MaxInt64)/limitParts) ||
-		k.total.bytes >= min(int64(batch.Bytes), p.MaxBytes/limitParts) {
+	k.total = k.total.plus(now).minus(before)
+	switch {
+	case k.total.messages >= cmp.Or(p.MaxMessages, math.MaxInt64)/limitParts, k.total.bytes >= p.MaxBytes/limitParts:
+		k.fireLocked() // skipped messages take the stream's space too
+	case now.fills(batch) && f.skipsNone.Load():
 		k.fireLocked()
+	case k.total.minus(k.skipped).fills(batch): // the dispatcher must not read messages
+		k.check = true
+		k.timer.Reset(0)
 	}
 	return true
+}
+
+// isFull reports whether the waiting messages that will be sent fill a batch.
+func (k *tick) isFull(batch spool.Limit) bool {
+	k.mu.Lock()
+	if !k.check {
+		k.mu.Unlock()
+		return false
+	}
+	k.check = false
+	timer, total, waiting := k.timer, k.total, slices.Collect(maps.Keys(k.waiting))
+	k.mu.Unlock()
+	var skipped amount
+	for _, f := range waiting {
+		skipped = skipped.plus(f.countLingering(f.queue.DispatchedMax()))
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.waiting == nil || k.timer != timer { // it has fired meanwhile
+		return false
+	}
+	k.skipped = skipped
+	return total.minus(skipped).fills(batch)
+}
+
+// holds reports whether a forwarder waits for the tick.
+func (k *tick) holds(f *forwarder) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	_, waits := k.waiting[f]
+	return waits
 }
 
 // extend starts the timer again and returns true, unless the linger is over or the store lacks space.
@@ -119,7 +164,9 @@ func (k *tick) extend(store *spool.Spool) bool {
 	if short || left <= 0 || k.waiting == nil {
 		return false
 	}
-	k.timer.Reset(min(left, spaceCheck))
+	if !k.check { // else the timer has been started
+		k.timer.Reset(min(left, spaceCheck))
+	}
 	return true
 }
 
@@ -142,7 +189,8 @@ func (k *tick) fireLocked() []*forwarder {
 	}
 	k.timer.Stop()
 	woken := slices.Collect(maps.Keys(k.waiting))
-	k.waiting, k.total = nil, amount{}
+	k.waiting, k.check = nil, false
+	k.total, k.skipped = amount{}, amount{}
 	for _, f := range woken {
 		f.markDue()
 		f.wake()

@@ -174,7 +174,11 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 	for _, f := range forwarders {
 		shown, via, backlog := f.snapshot(), cmp.Or(f.via.Load(), idle), int64(0)
 		if shown.cursor != nil {
-			backlog = shown.backlog(f.queue.DispatchedMax())
+			end := f.queue.DispatchedMax()
+			backlog = shown.backlog(end)
+			if backlog > 0 && via != nil && via.scheduler.tick.holds(f) {
+				backlog = max(backlog-f.countLingering(end).messages, 0)
+			}
 		}
 		if backlog > 0 {
 			bytes, oldest := l.set.measure(shown.cursor, backlog)

@@ -250,6 +250,9 @@ func (f *forwarder) accountLocked(ctx context.Context, t *transmission, c Counts
 	}
 	c.Forwarded, c.Filtered, c.Superseded, c.Held, c.Parked = of[outgoing], of[filtered], of[superseded], of[held], of[parked]
 	c.Expired = of[expired]
+	if skips := of[local]+of[filtered] > 0; skips || own > fewMessages {
+		f.skipsNone.Store(!skips)
+	}
 	f.lane.count(t.entry.scheduler, c, own)
 	if t.mayRepeat(r) && of[outgoing] == int64(len(t.fates)) && f.owed == nil && f.live == nil {
 		f.cursor.AdvanceLazily(t.from + of[outgoing])
