@@ -169,6 +169,7 @@ func (c *core) Queries() *query.Store {
 func (c *core) sharedParts(o *Options, settings settingValues) *parts {
 	return &parts{
 		modes:   c.modes,
+		routes:  c.routes,
 		access:  c.access,
 		clock:   c.spool.Clock(),
 		members: &membership{clients: c.clients, groups: c.groups, topics: c.topics, filters: c.expressions, missed: c.missed, seed: maphash.MakeSeed()},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/remoting"
 )
@@ -29,6 +30,10 @@ func (p *parts) heartbeat(ctx context.Context, c *remoting.Conn, req *protocol.C
 	if _, asked := req.Fields.Get(fleet.FieldTime); asked {
 		resp.AddField(fleet.FieldTime, "1")
 		resp.Body = fleet.TellTime(p.clock)
+	}
+	if _, asked := req.Fields.Get(lookup.FieldChanges); asked {
+		changes := p.routes.Changes(ctx, req)
+		changes.AddTo(resp, req)
 	}
 	if text, asked := req.Fields.Get(fleet.FieldPing); asked {
 		seconds, err := strconv.ParseUint(string(text), 10, 16)

@@ -8,6 +8,7 @@ import (
 	"github.com/sluicemq/sluice/broker/internal/admin"
 	"github.com/sluicemq/sluice/broker/internal/commands"
 	"github.com/sluicemq/sluice/broker/internal/consume"
+	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/transaction"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
@@ -43,6 +44,7 @@ type parts struct {
 	pinger   pinger
 	clock    *clock.Clock
 	joins    *commands.Joins
+	routes   *routing.Routes
 
 	transactions *transaction.Coordinator
 }

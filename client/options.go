@@ -55,6 +55,10 @@ type Options struct {
 	// fail-overs only after PublishRoute or UseRoute. It suits plain sends and Pull, but no consumer group,
 	// transaction or request.
 	Quiet bool
+	// AskChanges lets a Quiet client check its routes without a connection to a name server. It returns a broker's
+	// response to the field SLUICE_CHANGES with the value since, or nil. The client asks a name server after all if that
+	// does not confirm a route.
+	AskChanges func(since uint64) *protocol.Command
 
 	// OnDeposed is called with the address of a master that another has replaced, for a caller that has
 	// connections of its own. It must not block.

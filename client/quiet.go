@@ -6,11 +6,15 @@ import (
 	"time"
 )
 
-// overdueWait is how long a send waits for the refresh of a route that has not been used for a while.
-const overdueWait = 2 * time.Second
+const (
+	// overdueWait is how long a send waits for the refresh of a route that has not been used for a while.
+	overdueWait = 2 * time.Second
+	// unwatchedUses is how many uses after a pause do not start the masterWatch, whose connections would cost more than they do.
+	unwatchedUses = 32
+)
 
 // UseRoute tells a client with Options.Quiet that a topic is in use, as PublishRoute does. If its known route is
-// older than RouteInterval, the client refreshes it in the background. It watches for fail-overs for at least that long.
+// older than RouteInterval, the client refreshes it in the background. Under steady use it watches for fail-overs.
 // At a Sluice name server, that one request also renews all other routes that have not changed.
 func (c *Client) UseRoute(topic string) { c.useRoute(c.ns.wrap(topic)) }
 
@@ -19,7 +23,7 @@ func (c *Client) useRoute(topic string) *routeRefresh {
 	if !c.o.Quiet {
 		return nil
 	}
-	c.use.record()
+	c.use.record(c.o.RouteInterval)
 	c.routes.mu.Lock()
 	defer c.routes.mu.Unlock()
 	if entry, known := c.routes.routes[topic]; known && time.Since(entry.askedAt) >= c.o.RouteInterval {
@@ -50,20 +54,32 @@ func (c *Client) currentRoute(ctx context.Context, topic string) (*Route, error)
 
 // routeUse has the time of the last call of UseRoute. The zero value is ready, and safe for concurrent use.
 type routeUse struct {
-	last  atomic.Pointer[time.Time]
-	event broadcast
+	last      atomic.Pointer[time.Time]
+	unwatched atomic.Int64 // uses left until the watch starts
+	event     broadcast
 }
 
-func (u *routeUse) record() {
-	u.last.Store(new(time.Now()))
+func (u *routeUse) record(pause time.Duration) {
+	last := u.last.Swap(new(time.Now()))
+	if last != nil && time.Since(*last) >= pause {
+		u.unwatched.Store(unwatchedUses)
+	}
+	if u.unwatched.Add(-1) <= 0 {
+		u.event.notify()
+	}
+}
+
+// watch starts the masterWatch without waiting for more uses.
+func (u *routeUse) watch() {
+	u.unwatched.Store(0)
 	u.event.notify()
 }
 
-// awaitUse waits while a quiet client has not been used for RouteInterval. It reports whether ctx is still alive.
+// awaitUse waits while a quiet client is not in steady use. It reports whether ctx is still alive.
 func (c *Client) awaitUse(ctx context.Context) bool {
 	if c.o.Quiet {
 		used := c.use.event.next().Done()
-		if last := c.use.last.Load(); last == nil || time.Since(*last) >= c.o.RouteInterval {
+		if last := c.use.last.Load(); last == nil || time.Since(*last) >= c.o.RouteInterval || c.use.unwatched.Load() > 0 {
 			select {
 			case <-used:
 			case <-ctx.Done():

@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
+	"github.com/sluicemq/sluice/protocol"
 )
 
 // A quiet client does not ask a Sluice name server for each route that is due. The first such refresh is a check: its
@@ -27,6 +29,20 @@ func (t *routeTable) awaitCheck(r *routeRefresh) (since uint64, needed bool) {
 		t.mu.Lock()
 	}
 	return 0, !r.confirmed
+}
+
+// confirmAtBroker makes a check through Options.AskChanges, and reports whether that has confirmed the refresh's route.
+func (c *Client) confirmAtBroker(r *routeRefresh, since uint64) bool {
+	if since == 0 || c.o.AskChanges == nil {
+		return false
+	}
+	changes := lookup.ChangesOf(cmp.Or(c.o.AskChanges(since), new(protocol.Command)))
+	if changes.Covers(since) {
+		c.routes.confirm(changes)
+	}
+	c.routes.mu.Lock()
+	defer c.routes.mu.Unlock()
+	return r.confirmed
 }
 
 // confirm applies the response to a check.

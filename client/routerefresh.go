@@ -55,7 +55,8 @@ func (c *Client) startRefreshLocked(topic string, failure error) *routeRefresh {
 func (c *Client) runRefresh(topic string, r *routeRefresh) {
 	defer close(r.done)
 	var err error
-	if since, needed := c.routes.awaitCheck(r); needed {
+	if since, needed := c.routes.awaitCheck(r); needed && !c.confirmAtBroker(r, since) {
+		c.use.watch() // the name server in use may have failed with the master
 		_, err = c.refreshSince(context.Background(), topic, since)
 	}
 	if errors.Is(err, ErrTopicNotFound) && c.routes.get(topic) == nil {

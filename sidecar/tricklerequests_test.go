@@ -62,7 +62,7 @@ func TestTheOtherRequestsOfATrickleDoNotGrowWithItsTopics(t *testing.T) {
 				trickle(count, 0) // finds the routes of the new topics
 				dials := link.dials.Load()
 				got := link.requests.during(func() { trickle(seconds, time.Second) })
-				want := map[protocol.RequestCode]int{protocol.LandMessages: seconds, protocol.GetRouteInfoByTopic: seconds / 30, protocol.ReportEdge: 1}
+				want := map[protocol.RequestCode]int{protocol.LandMessages: seconds, protocol.Heartbeat: seconds / 30, protocol.ReportEdge: 1}
 				if !maps.Equal(got, want) || link.dials.Load() != dials {
 					t.Errorf("%d new connections and the requests %v, want none and %v", link.dials.Load()-dials, got, want)
 				}

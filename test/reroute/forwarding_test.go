@@ -220,6 +220,28 @@ func TestAnIdleSidecarSendsToTheNewMasterAtOnce(t *testing.T) {
 	})
 }
 
+func TestRareReadingsNeedNoNewConnectionUntilAFailOver(t *testing.T) {
+	fixture.Slow(t)
+	eachFault(t, newCore, func(t *testing.T, c *cluster, f fault) {
+		c.createTopic(address(0, 10910))
+		s := c.startSite(nil)
+		s.produce()
+		time.Sleep(5 * time.Minute)
+		before := s.wan.dials.Load()
+		for range 3 {
+			s.produce()
+			time.Sleep(5 * time.Minute)
+		}
+		if dials := s.wan.dials.Load() - before; dials > 0 {
+			t.Errorf("%d new connections", dials)
+		}
+		c.failOver(f)
+		s.produce()
+		time.Sleep(bound)
+		c.wantForwarded(s)
+	})
+}
+
 func TestADeadLinkIsRarelyDialled(t *testing.T) {
 	fixture.Slow(t)
 	fixture.Bubble(t, func(t *testing.T) {

@@ -21,6 +21,7 @@ type brokerConn struct {
 	s     *Driver
 	addr  string
 	meter *link.Meter
+	quiet quietState
 
 	downlinksChanged wake.Signal // wakes keepAlive
 
@@ -48,6 +49,7 @@ func (s *Driver) conn(addr string) *brokerConn {
 	defer s.mu.Unlock()
 	if s.conns[addr] == nil {
 		s.conns[addr] = &brokerConn{s: s, addr: addr, meter: link.NewMeter(s.o.Timeout), downlinksChanged: wake.NewSignal()}
+		s.conns[addr].quiet.init()
 	}
 	return s.conns[addr]
 }
@@ -71,26 +73,36 @@ type reply struct {
 // start sends a request and keeps no reference to it. The meter ends calls on a silent connection.
 func (c *brokerConn) start(ctx context.Context, req *protocol.Command) chan reply {
 	req.Coding = protocol.Binary
-	size, began := frameBytes+len(req.Body), time.Now()
+	size := frameBytes + len(req.Body)
 	for _, f := range req.Fields {
 		size += fieldBytes + len(f.Key) + len(f.Value)
 	}
-	c.meter.Begin(size)
+	remote, meter, via := c.s.remote, c.meter, c.borrowSession(ctx, size)
+	if via != nil {
+		remote, meter = c.s.client.Remote(), via.meter()
+	}
+	began := time.Now()
+	meter.Begin(size)
 	compressed := c.reliesOnTunnel()
 	if compressed {
-		c.meter.CountCompressed(size, c.s.CountWire)
+		meter.CountCompressed(size, c.s.CountWire)
 	}
-	ctx, cancel := context.WithTimeout(ctx, ignoredTimeouts*c.s.o.Timeout+time.Duration(c.meter.Largest())*time.Millisecond)
+	timeout := ignoredTimeouts*c.s.o.Timeout + time.Duration(meter.Largest())*time.Millisecond
+	if via != nil { // the response may wait behind a downlink's, so only the call fails
+		timeout = c.s.o.Timeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var unsent atomic.Bool
 	replied := make(chan reply, 1)
-	c.s.remote.CallAsync(ctx, c.addr, req, func(resp *protocol.Command, err error) {
+	remote.CallAsync(ctx, c.addr, req, func(resp *protocol.Command, err error) {
 		if err == nil {
-			c.meter.Answered()
-		} else if c.meter.StalledSince(began) {
+			meter.Answered()
+		} else if meter.StalledSince(began) {
 			err = fmt.Errorf("%w from %s within %s", forward.ErrUnanswered, c.addr, c.s.o.Timeout)
 		}
-		c.meter.End(size)
+		meter.End(size)
+		c.quiet.end(via, size, err)
 		unsent.Store(errors.Is(err, remoting.ErrNotSent))
 		replied <- reply{resp, err}
 	})
@@ -102,7 +114,10 @@ func (c *brokerConn) start(ctx context.Context, req *protocol.Command) chan repl
 
 // reliesOnTunnel reports whether a tunnel's compression decides what small requests cost. It does not if the broker
 // limits the rate, because the broker sees them decompressed.
-func (c *brokerConn) reliesOnTunnel() bool { return c.s.rate.Load() == 0 && c.meter.Compresses() }
+func (c *brokerConn) reliesOnTunnel() bool {
+	s := c.quiet.via.Load()
+	return c.s.rate.Load() == 0 && (c.meter.Compresses() || s != nil && s.meter().Compresses())
+}
 
 // await returns the reply of a call.
 func (c *brokerConn) await(ctx context.Context, replied <-chan reply) (*protocol.Command, error) {

@@ -204,6 +204,7 @@ func (s *Driver) report(ctx context.Context, report fleet.Report, link fleet.Lin
 	switch code := resp.ResponseCode(); {
 	case code == protocol.Success:
 		session.reportedAt.Store(new(time.Now()))
+		session.roundTrip.Store(int64(time.Since(began)))
 		s.reports.deliveredIn = session
 		s.noteRate(resp)
 		s.link.NoteTime(fleet.ToldTime(resp.Body), time.Since(began))

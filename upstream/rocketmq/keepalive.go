@@ -18,7 +18,7 @@ import (
 
 // An idle edge keeps one connection to each broker that it uses: the client's, which carries reports and downlinks.
 // While that lasts, the broker is known to work and not to have restarted, so nothing else has to be asked. The
-// connections for messages and to name servers close when they are idle.
+// connections for messages and to name servers close when they are idle, and a few messages need neither (quiet.go).
 
 const (
 	// shortKeepAlive is within the two minutes after which Apache's servers close a silent connection.
@@ -46,6 +46,10 @@ type session struct {
 	// because a connection to a proxy outlasts its brokers.
 	epoch      atomic.Uint64
 	reportedAt atomic.Pointer[time.Time] // when the broker last accepted an edge report; nil if it has not
+
+	roundTrip    atomic.Int64              // time.Duration of the last keep-alive or report, with the time to wake a modem
+	missedAt     atomic.Pointer[time.Time] // when a probe last got no response in time; nil if none has
+	hasNoChanges atomic.Bool               // the broker ignores lookup.FieldChanges
 }
 
 // session returns the broker's session, or nil if it has none now.
@@ -84,12 +88,14 @@ func (c *brokerConn) keep(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("broker %s: %w", c.addr, err)
 	}
+	began := time.Now()
 	long, err := c.heartbeat(ctx)
 	if err != nil {
 		return fmt.Errorf("broker %s: %w", c.addr, err)
 	}
 	old, s := c.kept.Load(), &session{conn: conn, long: long}
 	s.epoch.Store(epochs.Add(1))
+	s.roundTrip.Store(int64(time.Since(began)))
 	if (old == nil || old.conn.Closed()) && c.kept.CompareAndSwap(old, s) {
 		conn.AllowIdle(protocol.KeepAliveTimeout)
 		if !conn.Go(func(ctx context.Context) { c.keepAlive(ctx, s) }) {
@@ -138,8 +144,10 @@ func (c *brokerConn) keepAlive(ctx context.Context, s *session) {
 		err := pings.update(ctx)
 		wait := min(interval-time.Since(answered), pings.maxSilence()-pings.socket.Silence())
 		if err == nil && wait <= 0 {
+			began := time.Now()
 			err = c.sendKeepAlive(ctx, &probe, &pings)
 			answered = time.Now()
+			s.roundTrip.Store(int64(answered.Sub(began)))
 		}
 		if err != nil {
 			c.s.logger.Debug("a keep-alive failed; closing the connection", "broker", c.addr, "err", err)

@@ -82,7 +82,7 @@ type Driver struct {
 	users    clientUsers // of client
 	producer *client.Producer
 	// remote has the connections that carry messages. They are not the client's, whose keep-alives
-	// would time out behind a full window on a slow link and close the connection.
+	// would time out behind a full window on a slow link and close the connection. See quiet.go for the exception.
 	remote  *remoting.Client
 	frames  sync.Pool // of *frame
 	plain   plainState
@@ -93,6 +93,7 @@ type Driver struct {
 	agent     fleet.Agent // nil unless the upstream has enrolled the edge
 	announcer announcer
 	downlinks downlinkBrokers
+	lastUsed  atomic.Pointer[brokerConn] // by a request for a cursor or with a batch; nil before the first
 
 	sessionEnded wake.Signal // wakes reconnect
 
@@ -124,9 +125,9 @@ func New(o Options) (*Driver, error) {
 		protocol.ManageEdge:   {Handler: s.serveCore, Limit: maxCoreCalls},
 	}
 	c, err := client.New(client.Options{
-		NameServers: o.NameServers, Network: o.Network, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
+		NameServers: o.NameServers, Network: sessionNetwork{l}, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
 		CallTimeout: o.Timeout, OnDeposed: func(addr string) { s.remote.Abandon(addr); s.replies.abandon(addr) }, OnOutcome: observe,
-		Handlers: handlers, Quiet: true,
+		Handlers: handlers, Quiet: true, AskChanges: s.askChanges,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("rocketmq upstream: %w", err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strconv"
 	"sync"
 	"time"
 
@@ -126,6 +127,31 @@ func (r *Routes) Fetch(ctx context.Context, topic string) (Route, error) {
 		found.ReadQueues = append(found.ReadQueues, q)
 	}
 	return found, nil
+}
+
+// Changes passes on an edge's request with routelookup.FieldChanges. It returns the changes at the name server that
+// has the edge's version, or none.
+func (r *Routes) Changes(ctx context.Context, from *protocol.Command) routelookup.Changes {
+	since := routelookup.ChangesOf(from).Version
+	results := make(chan routelookup.Changes, len(r.registrar.servers))
+	for _, server := range r.registrar.servers { // all at once, so that a silent one delays only its own edges
+		go func() {
+			req := protocol.NewRequest(protocol.GetRouteInfoByTopic, &protocol.GetRouteInfoRequest{Topic: routelookup.ProbeTopic}, nil)
+			req.AddField(protocol.FieldMastersSeen, "0")
+			req.AddField(routelookup.FieldChanges, strconv.FormatUint(since, 10))
+			resp, err := r.Call(ctx, server, req)
+			if err != nil {
+				resp = new(protocol.Command)
+			}
+			results <- routelookup.ChangesOf(resp)
+		}()
+	}
+	for range r.registrar.servers {
+		if changes := <-results; changes.Covers(since) {
+			return changes
+		}
+	}
+	return routelookup.Changes{}
 }
 
 // OtherMasters returns a caller for each other master of the cluster, by name. It implements fleet.Options.Peers.

@@ -27,6 +27,12 @@ type meteredConn struct {
 	compresses bool // guarded by Meter.mu
 }
 
+// NetConn returns the connection beneath; see SocketOf.
+func (c *meteredConn) NetConn() net.Conn { return c.Conn }
+
+// MeterOf returns the Meter that has wrapped a connection.
+func MeterOf(c net.Conn) *Meter { return c.(*meteredConn).meter }
+
 // A compressingConn is a tunnel that may pass on fewer bytes than it is given.
 type compressingConn interface {
 	Compression() (written int64, active bool)

@@ -10,7 +10,8 @@ import (
 )
 
 // FieldChanges lets the look-up of one route confirm all others. In a route request it is the last Changes.Version
-// that the client has seen, or 0. The response then has the Changes since that version.
+// that the client has seen, or 0. The response then has the Changes since that version. A broker answers it
+// in a keep-alive with the Changes of its name servers, and with version 0 if none has them.
 const FieldChanges = "SLUICE_CHANGES"
 
 const (
@@ -44,6 +45,12 @@ func (c *Changes) after(version uint64) (hashes string, known bool) {
 		return "", false
 	}
 	return c.hashes[len(c.hashes)-int(count)*hashLen:], true
+}
+
+// Covers reports whether c has all changes after a version.
+func (c *Changes) Covers(version uint64) bool {
+	_, known := c.after(version)
+	return known
 }
 
 // Unchanged reports whether a topic or a broker is certainly as it was at a version.
