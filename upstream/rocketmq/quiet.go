@@ -41,15 +41,14 @@ func (s *session) silence() time.Duration { return link.SocketOf(s.conn.Socket()
 
 // usableSession returns the session with a Sluice broker, unless that has just missed a probe.
 func (c *brokerConn) usableSession() *session {
-	if s := c.session(); s != nil && s.long && !s.missedProbe() {
-		return s
+	s := c.session()
+	if s == nil || !s.long {
+		return nil
 	}
-	return nil
-}
-
-func (s *session) missedProbe() bool {
-	at := s.missedAt.Load()
-	return at != nil && time.Since(*at) < quietAfter
+	if at := s.missedAt.Load(); at != nil && time.Since(*at) < quietAfter {
+		return nil
+	}
+	return s
 }
 
 // probe sends a keep-alive that a message waits for, and returns nil unless the response comes promptly. The session
@@ -112,7 +111,8 @@ func (c *brokerConn) borrowSession(ctx context.Context, size int) *session {
 			s.probe(ctx, c.heartbeatRequest())
 		}
 		q.via.Store(c.usableSession())
-		if s := c.kept.Load(); s != nil && s.missedProbe() { // the other connection has been idle for even longer
+		// What has silenced or ended the session has probably dropped the other connection too.
+		if s := c.kept.Load(); s != nil && s.long && q.via.Load() == nil {
 			c.s.remote.CloseConn(c.addr)
 		}
 	}
