@@ -132,11 +132,15 @@ func (k *tick) isFull(batch spool.Limit) bool {
 		return false
 	}
 	k.check = false
-	timer, total, waiting := k.timer, k.total, slices.Collect(maps.Keys(k.waiting))
+	timer, total, waiting := k.timer, k.total, maps.Clone(k.waiting)
 	k.mu.Unlock()
 	var skipped amount
-	for _, f := range waiting {
-		skipped = skipped.plus(f.countLingering(f.queue.DispatchedMax()))
+	for f, all := range waiting {
+		if f.lane.set.o.Streams.Policy(f.queue.Topic()).Order == streams.LatestWins { // few of them will be sent
+			skipped = skipped.plus(all)
+		} else {
+			skipped = skipped.plus(f.countLingering(f.queue.DispatchedMax()))
+		}
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

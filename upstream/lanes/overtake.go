@@ -303,7 +303,7 @@ func (s *Set) scan(q *spool.Queue, part span, visit func(offset int64, propertie
 	records.Each(func(record []byte) bool {
 		var v message.View
 		if v, err = message.ViewOf(record); err == nil && v.QueueOffset() < part.to {
-			visit(v.QueueOffset(), v.Properties(), bodyfield.Body{Bytes: v.Body(), Flag: v.SysFlag()})
+			visit(v.QueueOffset(), v.Properties(), bodyfield.OfRecord(&v))
 		}
 		return err == nil
 	})

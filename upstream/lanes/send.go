@@ -138,7 +138,7 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 	t.looksAhead, f.probes[track] = f.probes[track], false
 	if t.looksAhead {
 		t.limit.Messages, t.limit.Bytes, t.maxOutgoing = probeReach, probeReachBytes, 0
-	} else if t.entry.scheduler.tick.linger.Load() > 0 {
+	} else if !t.sparse && t.entry.scheduler.tick.linger.Load() > 0 {
 		f.reachPastSkipped(t)
 	}
 	b := takeBuffer(t.span)

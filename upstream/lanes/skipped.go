@@ -3,6 +3,7 @@ package lanes
 import (
 	"sync"
 
+	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
@@ -32,7 +33,7 @@ func (f *forwarder) countSkipped(from, end int64, enough func(wanted, skipped am
 			if err != nil || v.QueueOffset() != next || enough(wanted, skipped) {
 				return false
 			}
-			if r.wants(v.Properties()) {
+			if r.wantsContent(v.Properties(), bodyfield.OfRecord(&v)) {
 				wanted = wanted.plus(amount{1, int64(len(record))})
 			} else {
 				skipped = skipped.plus(amount{1, int64(len(record))})

@@ -141,6 +141,20 @@ func TestLingerSamples(t *testing.T) {
 	}
 }
 
+func TestValuesDoNotEndTheLingerOfAnotherStream(t *testing.T) {
+	latestWins(t, func(t *testing.T, s *site) {
+		s.limit(Profile{Linger: time.Minute})
+		s.start()
+		for range 5 {
+			s.report(100, 10*time.Second)
+			s.put("other", "", 1)
+		}
+		want(t, "messages before the linger's end", s.core.seen().stored, 0)
+		pass(11 * time.Second)
+		want(t, "messages after it", s.core.seen().stored, 105)
+	})
+}
+
 func TestValuesAreLiveDataForTheBudget(t *testing.T) {
 	latestWins(t, func(t *testing.T, s *site) {
 		s.limit(Profile{DailyBudget: 1000 * bodyBytes})

@@ -28,6 +28,9 @@ type Body struct {
 // Of returns the body of a message.
 func Of(m *message.Message) Body { return Body{m.Body, m.SysFlag} }
 
+// OfRecord returns the body of a record.
+func OfRecord(v *message.View) Body { return Body{v.Body(), v.SysFlag()} }
+
 // Field is Read for one path.
 func (b Body) Field(path Path) Value {
 	var values [1]Value
