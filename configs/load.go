@@ -26,6 +26,7 @@ type Loader struct {
 	Set     []string // key=value, in the order of the command line
 	Outside bool     // of the service: a secret that is out of reach is a note, not a problem
 	Overlay Overlay
+	WhatIf  []string       // key=value like Set, but these also win over the overlay; never for a process
 	Values  *redact.Values // collects the expanded variables and the logins; may be nil
 	// OldNames allows the original names of renamed keys. A last good configuration may have run with them, in its text,
 	// its variables or its flags.
@@ -140,6 +141,9 @@ func (l Loader) parse(file []byte, overlay Overlay) (*Config, error) {
 	}
 	// An edge's store and the core's roll-outs may have an overlay from an earlier release, with old names.
 	if err := b.overlay(overlay, true); err != nil {
+		return nil, err
+	}
+	if err := b.set(l.WhatIf, false); err != nil {
 		return nil, err
 	}
 	b.inferKinds()

@@ -229,16 +229,25 @@ func showConfig(cmd *cobra.Command, l configs.Loader) (shown agent.ShownConfig, 
 		err = edge.call(cmd.Context(), http.MethodGet, fleet.ConfigRoute, nil, &shown)
 		return shown, err
 	}
+	c, err := loadOverlaid(cmd, l)
+	if err != nil {
+		return shown, usageError{err}
+	}
+	return agent.Show(c), nil
+}
+
+// loadOverlaid returns the configuration with which a process would start.
+func loadOverlaid(cmd *cobra.Command, l configs.Loader) (*configs.Config, error) {
 	l.Outside = true
 	own, err := l.Load()
 	if err != nil {
-		return shown, usageError{err}
+		return nil, err
 	}
 	c, err := agent.Overlaid(l, own, node.StoreDir(own, configs.RoleSidecar))
 	if err != nil {
 		cmd.PrintErrln("the overlay from the core is not shown in full:", err)
 	}
-	return agent.Show(c), nil
+	return c, nil
 }
 
 func newConfigDefault() *cobra.Command {

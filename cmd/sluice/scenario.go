@@ -28,6 +28,7 @@ type scenario struct {
 	measured float64           // ratio of the running sidecar's store; 0 if unknown
 	profiles map[string]string // in use, by upstream
 	inputs   map[string]string // as given, by stream
+	metered  map[string]int64  // bytes a day that the running sidecar's links have carried, by upstream
 }
 
 func newScenario(c *configs.Sidecar, link int64, ratio float64) *scenario {
@@ -89,8 +90,16 @@ func (s *scenario) addMeasured(before, now *status.Report) error {
 		if err := s.add(st.Name, simulate.Flow{
 			Rate:        float64(st.Accepted+st.Rejected-was.Accepted-was.Rejected) / (now.Uptime - before.Uptime).Seconds(),
 			RecordBytes: float64(st.AcceptedBytes+st.Bytes) / float64(seen), Backlog: st.Messages, BacklogAge: st.Oldest,
+			Unsent: map[string]float64{},
 		}); err != nil {
 			return usageError{err}
+		}
+		f := s.Flows[len(s.Flows)-1]
+		unchanged := 0.0 //ONCHANGE
+		for _, name := range f.Links {
+			if unsent := 1 - (1-unchanged)*(1-s.filteredShare(before, now, st.Name, name)); unsent > 0 {
+				f.Unsent[name] = unsent
+			}
 		}
 	}
 	if !slices.ContainsFunc(s.Flows, func(f simulate.Flow) bool { return f.Rate > 0 }) {

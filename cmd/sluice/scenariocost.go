@@ -75,8 +75,9 @@ func (s *scenario) dailyLinkBytes() map[string]int64 {
 			if !s.isGateway(name) || !slices.Contains(f.Links, name) {
 				continue
 			}
-			sends := f.Rate / float64(s.Store.Batch)
-			bytes += f.Rate * (s.compressedBody(&f) + drainOverhead)
+			rate := f.Rate * (1 - f.Unsent[name])
+			sends := min(f.Rate/float64(s.Store.Batch), rate)
+			bytes += rate * (s.compressedBody(&f) + drainOverhead)
 			if s.compressedBody(&f)*float64(s.Store.Batch) > maxDeltaBody {
 				bytes += sends * (liveOverhead - drainOverhead)
 			}

@@ -6,6 +6,10 @@ import (
 	"slices"
 )
 
+// unsentBytes is what an unsent message adds to a drain, as measured on narrow links to a gateway. It takes a place
+// in a batch, so the others need more requests.
+const unsentBytes = 0.5
+
 // A link is a Link under way. Its first day begins when it comes back.
 type link struct {
 	Link
@@ -19,16 +23,17 @@ type link struct {
 type lane struct {
 	*stream
 	cursor *float64
+	cost   float64 // link bytes for each message of the stream, sent or not; above 0
 }
 
-func (l lane) waitingBytes() float64 { return (l.end - *l.cursor) * l.WireBytes }
+func (l lane) waitingBytes() float64 { return (l.end - *l.cursor) * l.cost }
 func (l lane) weight() float64       { return float64(l.Policy.Weight) }
 
 func newLink(l Link, backlogRate float64, all []*stream) *link {
 	k := &link{Link: l, backlogRate: backlogRate}
 	for _, s := range all {
 		if i := slices.Index(s.Links, l.Name); i >= 0 {
-			k.lanes = append(k.lanes, lane{s, &s.cursors[i]})
+			k.lanes = append(k.lanes, lane{s, &s.cursors[i], s.WireBytes*(1-s.Unsent[l.Name]) + unsentBytes*s.Unsent[l.Name]})
 		}
 	}
 	return k
@@ -55,10 +60,10 @@ func (k *link) forward(since, step float64) {
 				weights += other.weight()
 			}
 		}
-		share := min(left*l.weight()/weights, (l.Rate*step+released*l.weight()/weights)*l.WireBytes)
+		share := min(left*l.weight()/weights, l.Rate*step*l.cost+released*l.weight()/weights*l.WireBytes)
 		sent := min(share, l.waitingBytes())
-		*l.cursor = min(l.end, *l.cursor+share/l.WireBytes)
+		*l.cursor = min(l.end, *l.cursor+share/l.cost)
 		left, k.used = left-sent, k.used+sent
-		released -= max(sent/l.WireBytes-l.Rate*step, 0)
+		released -= max(sent-l.Rate*step*l.cost, 0) / l.WireBytes
 	}
 }

@@ -91,7 +91,7 @@ func (w *world) outcome(offline time.Duration) *Prediction {
 	}}
 	for _, s := range w.streams {
 		o := Outcome{
-			Stream: s.Policy.Name, WhenFull: s.Policy.WhenFull, Rate: s.Rate, RecordBytes: round(s.RecordBytes), Upstreams: s.Links,
+			Stream: s.Policy.Name, WhenFull: s.Policy.WhenFull, Rate: s.Rate, RecordBytes: round(s.RecordBytes), Upstreams: s.Links, Unsent: s.Unsent,
 			Limit: s.limit, Held: round(s.held()), HeldBytes: round(s.heldBytes()), Refused: round(s.refused), Dropped: round(s.dropped),
 		}
 		if s.limit != "" {

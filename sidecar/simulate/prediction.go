@@ -35,15 +35,18 @@ type Prediction struct {
 	Flash      Flash          `json:"flash"`
 	// DailyLinkBytes is what a day without an outage takes, by upstream. Predict leaves it to its caller.
 	DailyLinkBytes map[string]int64 `json:"daily_link_bytes,omitempty"`
+	// MeasuredLinks names the upstreams whose DailyLinkBytes are measured. All other results are estimates.
+	MeasuredLinks []string `json:"measured_links,omitempty"`
 }
 
 // An Outcome is what becomes of one stream. Counts are of messages, at the end of the outage.
 type Outcome struct {
-	Stream      string           `json:"stream"`
-	WhenFull    streams.Overflow `json:"when_full"`
-	Rate        float64          `json:"rate"`
-	RecordBytes int64            `json:"record_bytes"`
-	Upstreams   []string         `json:"upstreams"`
+	Stream      string             `json:"stream"`
+	WhenFull    streams.Overflow   `json:"when_full"`
+	Rate        float64            `json:"rate"`
+	RecordBytes int64              `json:"record_bytes"`
+	Upstreams   []string           `json:"upstreams"`
+	Unsent      map[string]float64 `json:"unsent,omitempty"` // see Flow
 
 	FullAfter   *time.Duration `json:"full_after_ns"` // nil: it lasts
 	Limit       Limit          `json:"limit,omitempty"`
@@ -77,7 +80,7 @@ func (p *Prediction) Loses() bool {
 // String is the prediction for people, in lines.
 func (p *Prediction) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "After %s offline:\n\n", routestatus.Span(p.Offline))
+	fmt.Fprintf(&b, "Estimated after %s offline:\n\n", routestatus.Span(p.Offline))
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "STREAM\tTRAFFIC\tFULL AFTER\tHOLDS\tNEEDS\tREFUSED\tDROPPED\tDRAINS IN")
 	for _, o := range p.Streams {
@@ -89,6 +92,9 @@ func (p *Prediction) String() string {
 			drain = "not forwarded"
 		} else if o.LostLater > 0 && p.Drain != nil {
 			drain += fmt.Sprintf(", losing %d more", o.LostLater)
+		}
+		for _, name := range slices.Sorted(maps.Keys(o.Unsent)) {
+			drain += fmt.Sprintf("; %s gets %.3g %% (measured)", name, 100*(1-o.Unsent[name]))
 		}
 		fmt.Fprintf(table, "%s\t%.6g/s of %s\t%s\t%s\t%s\t%d\t%d\t%s\n", o.Stream, o.Rate, units.Size(o.RecordBytes), full,
 			units.Size(o.HeldBytes), units.Size(o.NeededBytes), o.Refused, o.Dropped, drain)
@@ -105,7 +111,11 @@ func (p *Prediction) String() string {
 		units.Size(f.Total()), units.Size(round(float64(f.Total())*day.Seconds()/p.Offline.Seconds())),
 		units.Size(f.Records), units.Size(f.Flushes), units.Size(f.Copies), units.Size(f.Other))
 	for _, name := range slices.Sorted(maps.Keys(p.DailyLinkBytes)) {
-		fmt.Fprintf(&b, "link      %s a day to %s, while it is online\n", units.Size(p.DailyLinkBytes[name]), name)
+		origin := "estimated"
+		if slices.Contains(p.MeasuredLinks, name) {
+			origin = "measured"
+		}
+		fmt.Fprintf(&b, "link      %s a day to %s, while it is online (%s)\n", units.Size(p.DailyLinkBytes[name]), name, origin)
 	}
 	return b.String()
 }

@@ -48,7 +48,9 @@ type Flow struct {
 	RecordBytes float64  // of one as it is stored
 	WireBytes   float64  // of one as it is sent; 0: RecordBytes
 	StoreRatio  float64  // by which the store compresses them when it gets full; 0: it does not
-	Links       []string // that get every message; none for a stream that stays local
+	Links       []string // that its messages wait for; none for a stream that stays local
+	// Unsent is the part of the messages, from 0 to 1, that a link does not carry. They take only space.
+	Unsent map[string]float64
 
 	Backlog    int64         // messages that it holds when the outage begins
 	BacklogAge time.Duration // of the oldest of them

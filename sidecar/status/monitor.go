@@ -3,6 +3,8 @@
 package status
 
 import (
+	"sync/atomic"
+
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/rocketmq/errcode"
@@ -36,10 +38,14 @@ func ask[T any](source func() T) (answer T) {
 type Monitor struct {
 	*routestatus.Monitor
 	from Sources
+	// LastChange is the report at the last change of the sidecar's settings, or nil. Whoever changes them stores it.
+	LastChange atomic.Pointer[Report]
 }
 
 // New returns a Monitor that adds to the reports of routes.
-func New(routes *routestatus.Monitor, from Sources) *Monitor { return &Monitor{routes, from} }
+func New(routes *routestatus.Monitor, from Sources) *Monitor {
+	return &Monitor{Monitor: routes, from: from}
+}
 
 // Report asks all parts.
 func (m *Monitor) Report() *Report { return m.complete(m.Monitor.Report()) }

@@ -69,6 +69,7 @@ func (s *scheduler) chargeLinkLocked(sender *sender) {
 		ahead = 0
 	}
 	s.quota.add(s.profile, total-u.link+ahead-u.ahead)
+	s.linkBytes += total - u.link
 	u.link, u.ahead = total, ahead
 }
 

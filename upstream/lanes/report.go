@@ -131,7 +131,7 @@ func (s *scheduler) status() UpstreamStatus {
 		Name: s.name, State: c.state, Since: clock.Redate(c.since), LastError: c.why, reason: c.reason, LastAccepted: clock.Redate(s.lastAccepted),
 		Profile: s.profile, Profiles: slices.Compact(profiles), RateLimit: s.limits.Rate, DailyBudget: s.limits.DailyBudget,
 		Linger: s.limits.Linger, UsedToday: used, Healings: maps.Clone(s.healings), Sender: stats, Counts: s.counts,
-		Verifying: s.sender.Load().contact.pending,
+		Verifying: s.sender.Load().contact.pending, LinkBytes: s.linkBytes,
 	}
 }
 

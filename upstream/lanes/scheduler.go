@@ -45,6 +45,7 @@ type scheduler struct {
 	throttle      condition // why entries were last held back
 	throttleUntil time.Time
 	counts        Counts
+	linkBytes     int64 // that the Links of all its senders have counted
 
 	// When live data last sent a request after look-ups, and its priority; see headStart. Guarded by mu.
 	openedAt  time.Time

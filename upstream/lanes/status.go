@@ -82,6 +82,7 @@ type UpstreamStatus struct {
 	DailyBudget  int64            `json:"daily_budget"`           // bytes; 0: none
 	Linger       time.Duration    `json:"linger_ns,omitempty"`    // of the profile
 	UsedToday    int64            `json:"used_today"`             // bytes of the budget
+	LinkBytes    int64            `json:"link_bytes"`             // since the start, in both directions and with packet headers
 	Healings     map[string]int64 `json:"healings"`               // by step: reconnect, failover, resolve, restart
 	Sender       forward.Stats    `json:"sender"`                 // reset when the sender is replaced
 	TransferTo   string           `json:"transfer_to,omitempty"`  // the upstream that takes over when this one's lanes go

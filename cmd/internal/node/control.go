@@ -84,6 +84,9 @@ func (n *Node) openControlSocket(c *configs.Config) {
 	routes := http.NewServeMux()
 	routes.Handle("/", n.ControlHandler())
 	routes.Handle("GET "+ContactRoute, control.Handle(n.contact))
+	if c.Has(configs.RoleSidecar) {
+		routes.Handle("POST "+SimulationRoute, control.Handle(n.simulationBasis))
+	}
 	routes.Handle("POST "+RetryRoute, control.Handle(func(*http.Request) (any, error) {
 		n.retryUpstreams()
 		return struct{}{}, nil

@@ -110,6 +110,9 @@ func (t reloadTarget) apply(old, next *configs.Config, applySettings func(change
 			}
 		}
 		applySettings(pending)
+		if m := t.sidecar.Load().Monitor; m != nil {
+			m.LastChange.Store(m.Snapshot())
+		}
 	}
 	t.hostRules.apply(next)
 	t.agent.SetConfig(next)

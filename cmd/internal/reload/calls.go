@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/control"
 )
 
@@ -56,6 +57,25 @@ func (r *Reloader) serveDiff(call *http.Request) (any, error) {
 		return nil, err
 	}
 	return r.Diff(in), nil
+}
+
+// An Experiment is a change of the configuration that is not meant to be applied.
+type Experiment struct {
+	Candidate          // without a File, it is the text in force
+	Set       []string `json:"set,omitempty"` // see configs.Loader.WhatIf
+}
+
+// Try returns what an experiment would make of the configuration in force, with the process's variables, flags and overlay.
+func (r *Reloader) Try(e Experiment) (*configs.Config, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l, text := forAcceptedText(r.loader, r.running.config.ReplicationOverrides()), r.running.text
+	if e.File != "" {
+		l, text = r.loader, e.Text
+		l.File = e.File
+	}
+	l.Overlay, l.WhatIf, l.Outside = r.running.overlay, e.Set, true
+	return l.Parse(text)
 }
 
 // Diff says what a reload of the candidate would do now, and changes nothing.
