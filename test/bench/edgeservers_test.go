@@ -145,8 +145,16 @@ type leafNode struct {
 	stored    func() int
 }
 
-// startLeaf gives the link s2_better, which NATS would select for a round trip of 50 to 100 ms.
-func (s *site) startLeaf(syncInterval string, compression jetstream.StoreCompression) (l leafNode) {
+func (s *site) startLeaf(syncInterval string, compression jetstream.StoreCompression) leafNode {
+	var subjects []string
+	for n := range *edgeTopics {
+		subjects = append(subjects, lineTopic(n))
+	}
+	return s.startLeafFor(subjects, syncInterval, compression)
+}
+
+// startLeafFor gives the link s2_better, which NATS would select for a round trip of 50 to 100 ms.
+func (s *site) startLeafFor(subjects []string, syncInterval string, compression jetstream.StoreCompression) (l leafNode) {
 	s.on(s.core, func() {
 		_, l.hub = s.startNATS(s.b, "core", fmt.Sprintf("leafnodes {listen: %q, no_advertise: true, compression: s2_better, %s}", s.uplink, s.natsTLS()))
 	})
@@ -159,11 +167,7 @@ leafnodes {remotes: [{url: "tls://%s", compression: s2_better, tls {ca_file: %q,
 `, edgeInput, s.disk, syncInterval, s.uplink, s.tls.Cert), "nats-server")
 		l.edge = connectJetStream(s.b, edgeInput)
 	})
-	config := jetstream.StreamConfig{Name: "L", Compression: compression}
-	for n := range *edgeTopics {
-		config.Subjects = append(config.Subjects, lineTopic(n))
-	}
-	l.stored = createStream(s.b, l.edge, config)
+	l.stored = createStream(s.b, l.edge, jetstream.StreamConfig{Name: "L", Subjects: subjects, Compression: compression})
 	await(s.b, "the leaf node to connect", func() bool {
 		_, err := l.hub.Conn().Request("$JS.leaf.API.STREAM.INFO.L", nil, harness.Patience)
 		return err == nil
@@ -177,14 +181,21 @@ func (s *site) forwardLeaf(l leafNode) func() int {
 }
 
 func (s *site) leaf(syncInterval string) gateway {
-	l, ctx := s.startLeaf(syncInterval, jetstream.NoCompression), s.b.Context()
+	return s.leafGateway(s.startLeaf(syncInterval, jetstream.NoCompression))
+}
+
+func (s *site) leafGateway(l leafNode) gateway {
+	ctx := s.b.Context()
 	return gateway{process: l.process, arrived: s.forwardLeaf(l), send: func(topic, body string) error {
 		_, err := l.edge.Publish(ctx, topic, []byte(body))
 		return err
 	}}
 }
 
-func (s *site) bridge() (g gateway) {
+func (s *site) bridge() gateway { return s.bridgeWith("") }
+
+// bridgeWith starts a bridge whose connection has one more line of settings.
+func (s *site) bridgeWith(setting string) (g gateway) {
 	s.on(s.core, func() {
 		host, port, _ := net.SplitHostPort(s.uplink)
 		address := runMosquitto(s.b, fmt.Sprintf("max_queued_messages 0\nlistener %s %s\ncertfile %s\nkeyfile %s", port, host, s.tls.Cert, s.tls.Key))
@@ -194,7 +205,7 @@ func (s *site) bridge() (g gateway) {
 	s.on(s.edge, func() {
 		g.process = runMosquittoAt(s.b, edgeInput, strings.Join([]string{
 			"max_queued_messages 0", "persistence true", "persistence_location " + s.disk + "/",
-			"connection uplink", "address " + s.uplink, "bridge_cafile " + s.tls.Cert, "topic # out 1", "restart_timeout 1",
+			"connection uplink", "address " + s.uplink, "bridge_cafile " + s.tls.Cert, "topic # out 1", "restart_timeout 1", setting,
 		}, "\n"))
 	})
 	conn, err := s.edge.Dial(s.b.Context(), edgeInput)
