@@ -95,7 +95,10 @@ func (s *scenario) addMeasured(before, now *status.Report) error {
 			return usageError{err}
 		}
 		f := s.Flows[len(s.Flows)-1]
-		unchanged := 0.0 //ONCHANGE
+		var unchanged float64
+		if len(f.Policy.OnChange.Fields) > 0 {
+			unchanged = float64(st.Unchanged-was.Unchanged) / float64(max(st.Accepted-was.Accepted, 1))
+		}
 		for _, name := range f.Links {
 			if unsent := 1 - (1-unchanged)*(1-s.filteredShare(before, now, st.Name, name)); unsent > 0 {
 				f.Unsent[name] = unsent
