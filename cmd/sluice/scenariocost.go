@@ -22,6 +22,9 @@ const (
 	maxDeltaBody   = 40  // up to this much of a body, the request is a delta block and has only drainOverhead
 )
 
+// downlinkUpkeep is the bytes a second that keep a link with downlinks alive: 0.7 MB a day.
+const downlinkUpkeep = 8
+
 // What a store saves of a message, because it compresses numbers better than a link does.
 const (
 	numberSavings = 10 // of a body that compresses, and at most 60 % of it
@@ -88,6 +91,12 @@ func (s *scenario) dailyLinkBytes() map[string]int64 {
 			}
 		}
 		writes := prompt + lingering/max(math.Ceil(lingering*s.profile(name).Linger.Seconds()), 1)
+		for _, d := range s.config.Downlinks {
+			if d.Upstream == name && s.isGateway(name) {
+				bytes += downlinkUpkeep
+				break
+			}
+		}
 		if bytes > 0 {
 			daily[name] = int64((bytes + writes*packetOverhead) * (24 * time.Hour).Seconds())
 		}

@@ -25,3 +25,16 @@ sidecar:
 		}
 	}
 }
+
+func TestSimulateCountsTheUpkeepOfDownlinksOnce(t *testing.T) {
+	const config = `
+roles: [sidecar]
+sidecar:
+  upstreams: {core: {kind: rocketmq, url: "wss://core.example.com"}}
+  downlinks: {a: {upstream: core, from: a}, b: {upstream: core, from: b}}
+`
+	p := predictionOf(t, simulated(t, config, "--json", "--rate=default=1/d:100B"))
+	if bytes := p.DailyLinkBytes["core"]; bytes < 650e3 || bytes > 750e3 || len(p.MeasuredLinks) > 0 {
+		t.Errorf("%d bytes a day, measured for %q", bytes, p.MeasuredLinks)
+	}
+}

@@ -61,7 +61,7 @@ upstream that resumes at once with a full budget. With --rate, it assumes that e
 what latest-wins saves. Without a gateway, only a stream's own compression counts on the link. With one, the model assumes
 an upgraded core with one broker group.
 Times and losses are within about 10 %. The flash figure is up to 55 % too high, but omits the journal and the
-card's write amplification.`,
+card's write amplification. With a linger, a link can take twice its estimate, so prefer a measurement.`,
 		Example: `  sluice simulate --offline 72h
   sluice simulate --offline 7d --measure 1m --set sidecar.store.max_bytes=20GiB
   sluice simulate -c sluice.yaml --rate telemetry=200/s:300B --rate events=30/m:2KiB --link 250KB`,

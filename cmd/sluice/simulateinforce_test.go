@@ -1,8 +1,10 @@
 package main
 
 import (
+	"encoding/hex"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -123,7 +125,30 @@ func TestSimulateMeasuresWhatIsForwardedSinceAReload(t *testing.T) {
 			t.Errorf("%g is unsent, want %g with %s", got, step.unsent, step.file)
 		}
 	}
+	text := call(t, nil, "simulate", "--offline=1s", data).out
+	if !strings.Contains(text, "core gets 0.25 % (measured)") {
+		t.Error(text)
+	}
 	if got := unsent("--set=sidecar.streams=[]", "--set=sidecar.routes=[{topics: ['*'], upstream: core}]"); got != 0 {
 		t.Errorf("%g is unsent without a filter or on_change", got)
+	}
+}
+
+func TestSimulateMeasuresTheLinkUnlessOtherSettingsAreTried(t *testing.T) {
+	fixture.Slow(t)
+	dir := t.TempDir()
+	r := startAll(t, dir)
+	data := "--data=" + filepath.Join(dir, "data")
+	noise := make([]byte, minLinkBytes)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+	post(t, "http://"+r.http_+"/v1/topics/pictures/messages", hex.EncodeToString(noise))
+	if got := call(t, nil, "status", "--until-drained", data); got.code != 0 {
+		t.Fatalf("%+v", got)
+	}
+	for setting, measured := range map[string]bool{"sidecar.store.max_bytes=1GiB": true, "sidecar.upstreams.core.linger=1m": false} {
+		text := call(t, nil, "simulate", "--offline=1s", data, "--set", setting).out
+		if strings.Contains(text, "a day to core, while it is online (measured)") != measured {
+			t.Errorf("with %s:\n%s", setting, text)
+		}
 	}
 }

@@ -25,6 +25,9 @@ const (
 // coldWarmUp is the time in which topics are created and connections opened. It ends between two lingers.
 const coldWarmUp = 150 * time.Second
 
+// coldRoundTrip is that of a mobile link. Without one, requests that wait for a response would still share packets.
+const coldRoundTrip = 60 * time.Millisecond
+
 var coldTopics = []string{"readings", "doors", "sales", "logs"}
 
 // megabytesAMonth extrapolates bytes to 30 days.

@@ -101,7 +101,7 @@ func (s *virtualSite) checkCore(began time.Time, length time.Duration) {
 	}
 }
 
-// A virtualSite is a core as 'sluice init' configures it, and an edge as 'sluice join' does, with a round trip of 60 ms.
+// A virtualSite is a core as 'sluice init' configures it, and an edge as 'sluice join' does.
 type virtualSite struct {
 	t        *testing.T
 	edge     *nodetest.Node
@@ -115,8 +115,8 @@ func startVirtualSite(t *testing.T, settings ...string) *virtualSite {
 	const gateway, nameServer = "10.0.0.1:9443", "10.0.0.1:9876"
 	network := memnet.NewSite(0)
 	coreIP, edgeIP := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
-	network.Delay(coreIP, edgeIP, 30*time.Millisecond)
-	network.Delay(edgeIP, coreIP, 30*time.Millisecond)
+	network.Delay(coreIP, edgeIP, coldRoundTrip/2)
+	network.Delay(edgeIP, coreIP, coldRoundTrip/2)
 	coreHost, edgeHost := network.Boot(coreIP), network.Boot(edgeIP)
 
 	authority, err := enroll.NewAuthority()

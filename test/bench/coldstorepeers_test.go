@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/internal/testing/testbin"
+	"github.com/sluicemq/sluice/test/harness/netns"
 )
 
 // coldKinds are the rows of the table. Each has a downlink, on which nothing is sent.
@@ -35,8 +36,10 @@ func BenchmarkColdStore(b *testing.B) {
 	sites := make([]*site, len(coldKinds))
 	gateways := make([]gateway, len(coldKinds))
 	for i, kind := range coldKinds {
-		sites[i] = newSite(b, p)
-		gateways[i] = kind.start(sites[i])
+		s := newSite(b, p)
+		s.network.SetBetween([]*netns.Host{s.edge}, []*netns.Host{s.core}, netns.Quality{Delay: coldRoundTrip / 2})
+		sites[i] = s
+		gateways[i] = kind.start(s)
 	}
 
 	began, end := time.Now(), coldWarmUp+*coldWindow

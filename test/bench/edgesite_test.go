@@ -23,6 +23,7 @@ import (
 type site struct {
 	programs
 	b          *testing.B
+	network    *netns.Network
 	edge, core *netns.Host
 	disk       string         // mount point
 	uplink     string         // the address at which the core serves the edge
@@ -32,7 +33,7 @@ type site struct {
 func newSite(b *testing.B, p programs) *site {
 	b.ReportMetric(0, "ns/op")
 	network := netns.New(b, netns.EthernetMTU, 1)
-	s := &site{programs: p, b: b, edge: network.AddHost(), core: network.AddHost(), disk: mountDisk(b)}
+	s := &site{programs: p, b: b, network: network, edge: network.AddHost(), core: network.AddHost(), disk: mountDisk(b)}
 	s.uplink = s.core.Addr(9443)
 	s.tls = fixture.Issue(b, nil, x509.Certificate{NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{net.ParseIP(s.core.IP())}})
 	s.edge.Run("ip -6 address flush dev " + netns.Device) // or it would look for routers
