@@ -81,6 +81,8 @@ func (s *Driver) askChanges(since uint64) *protocol.Command {
 	if resp != nil {
 		_, has := resp.Fields.Get(lookup.FieldChanges)
 		session.hasNoChanges.Store(!has)
+		// The requests that have waited for this response share one write, as they would have in their tick.
+		time.AfterFunc(2*time.Millisecond, s.link.Cork())
 	}
 	return resp
 }
