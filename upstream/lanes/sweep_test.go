@@ -2,6 +2,7 @@ package lanes
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -309,7 +310,9 @@ func TestSweepsShareTheirMemory(t *testing.T) {
 			s.start()
 			s.sweptKeys.Add(maxSetKeys) // as if by other queues
 			ledger := s.plan.Load().schedulers["core"].deliveries
-			ledger.State(forward.Source{Topic: "t"}, 0).Sent = sentBefore // as if before a crash
+			state := ledger.State(forward.Source{Topic: "t"}, 0)
+			defer runtime.KeepAlive(state) // the ledger has only a weak pointer to it
+			state.Sent = sentBefore        // as if before a crash
 			s.offline(func() {
 				s.putKeys("t", "device", keys)
 				s.putKeys("t", "device", keys)
