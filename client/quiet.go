@@ -11,6 +11,8 @@ const (
 	overdueWait = 2 * time.Second
 	// unwatchedUses is how many uses after a pause do not start the masterWatch, whose connections would cost more than they do.
 	unwatchedUses = 32
+	// burstTime is the time within which uses count as one, such as those of many topics after a linger.
+	burstTime = 50 * time.Millisecond
 )
 
 // UseRoute tells a client with Options.Quiet that a topic is in use, as PublishRoute does. If its known route is
@@ -55,16 +57,22 @@ func (c *Client) currentRoute(ctx context.Context, topic string) (*Route, error)
 // routeUse has the time of the last call of UseRoute. The zero value is ready, and safe for concurrent use.
 type routeUse struct {
 	last      atomic.Pointer[time.Time]
-	unwatched atomic.Int64 // uses left until the watch starts
+	counted   atomic.Pointer[time.Time] // the last use that has lowered unwatched
+	unwatched atomic.Int64              // uses left until the watch starts
 	event     broadcast
 }
 
 func (u *routeUse) record(pause time.Duration) {
-	last := u.last.Swap(new(time.Now()))
-	if last != nil && time.Since(*last) >= pause {
+	now := time.Now()
+	last := u.last.Swap(&now)
+	if last != nil && now.Sub(*last) >= pause {
 		u.unwatched.Store(unwatchedUses)
 	}
-	if u.unwatched.Add(-1) <= 0 {
+	if counted := u.counted.Load(); counted == nil || now.Sub(*counted) >= burstTime {
+		u.counted.Store(&now)
+		u.unwatched.Add(-1)
+	}
+	if u.unwatched.Load() <= 0 {
 		u.event.notify()
 	}
 }
