@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/streams"
 )
 
 func TestKeyThatAClientMovesDoesNotOvertakeItsBacklog(t *testing.T) {
@@ -42,6 +44,29 @@ func TestKeyThatAClientMovesDoesNotOvertakeItsBacklog(t *testing.T) {
 		var arrived []string
 		up.until(t, "all messages", func() bool { arrived = up.arrived; return len(arrived) >= len(sent) })
 		if !slices.Equal(arrived, sent) {
+			t.Errorf("arrival order: %.200v", arrived)
+		}
+	})
+}
+
+func TestAnotherOrderingKeyDoesNotOvertakeTheBacklog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		up := newIntermittent()
+		s := start(t, t.TempDir(), map[string]forward.Sender{"up": up}, nil)
+		s.setQueues("readings", 8)
+		old := numbered("", 1000)
+		s.mustLines("readings", "site", old...)
+		next := s.sidecar.Settings()
+		next.Streams.Policies = []streams.Policy{{Name: streams.DefaultStream, KeyField: "device"}}
+		s.sidecar.Apply(next)
+		for device := range 8 {
+			s.mustLines("readings", "site", fmt.Sprintf(`{"device":%d}`, device))
+		}
+
+		up.online.Store(true)
+		var arrived []string
+		up.until(t, "all messages", func() bool { arrived = up.arrived; return len(arrived) >= len(old)+8 })
+		if !slices.Equal(arrived[:len(old)], old) {
 			t.Errorf("arrival order: %.200v", arrived)
 		}
 	})

@@ -46,7 +46,13 @@ func (s *Sidecar) apply(next Settings, applyRoutes func(upstream.Settings)) {
 		s.devices.mqtt.Apply(next.mqtt(s.router.Edge.ID()))
 	}
 	s.downlinks.Apply(next.downlinks(s.router.Edge.ID())) // before a new sender connects, which could end their session
+
+	// Another ordering key moves a device to another queue. The second barrier is for what comes during the change.
+	rekeyed := s.rekeyedTopics(next.Streams)
+	s.topics.counts.keys.SendBacklogsFirst(rekeyed)
 	applyRoutes(next.Settings)
+	s.topics.counts.keys.SendBacklogsFirst(rekeyed)
+
 	s.ingest.Apply(next.Ingest)
 	s.settings.Store(&next)
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"time"
 
@@ -73,6 +74,20 @@ func (s *Sidecar) isBridged(topic string) bool {
 	return s.devices.mqtt != nil && slices.ContainsFunc(s.settings.Load().MQTT.Routes, func(r mqtt.Route) bool { return r.Topic == topic }) &&
 		!s.router.Streams.Policy(topic).HasOwnKey() &&
 		slices.ContainsFunc(s.router.Lanes.Readers(topic), func(upstream string) bool { return features[upstream].MQTT })
+}
+
+// rekeyedTopics returns the topics that would get another ordering key.
+func (s *Sidecar) rekeyedTopics(next streams.Settings) (rekeyed []string) {
+	if reflect.DeepEqual(next.Policies, s.settings.Load().Streams.Policies) {
+		return nil
+	}
+	for topic := range s.engine.Topics().View().All() {
+		was, will := s.router.Streams.Policy(topic), next.Of(topic).WithDefaults(0)
+		if was.OrderingKey != will.OrderingKey || was.KeyField != will.KeyField {
+			rekeyed = append(rekeyed, topic)
+		}
+	}
+	return rekeyed
 }
 
 // requestQueue is the engine's broker.Options.RequestQueue.

@@ -61,6 +61,16 @@ func (t *Table) addBarrier(topic string, r *row) bool {
 	return true
 }
 
+// SendBacklogsFirst keeps the later messages of some topics behind all that these have now. It does not wait for a missing slave.
+func (t *Table) SendBacklogsFirst(topics []string) {
+	if len(topics) == 0 {
+		return
+	}
+	if err := t.rows.ChangeUnlessSuspended(0, t.editRows(t.addBarrier, topics...)); err != nil {
+		t.o.Logger.Warn("cannot save the ends of backlogs; newer messages can overtake them", "topics", topics, "err", err)
+	}
+}
+
 // Barrier returns the offset of q from which nothing may be forwarded to an upstream yet, or
 // math.MaxInt64. All queues get their offset from the same barrier, the oldest that the upstream
 // has not reached, so they never wait for each other in a circle.
