@@ -45,6 +45,8 @@ type Comparison struct {
 	Counts   map[Verdict]int64 `json:"counts"`
 	Findings []Finding         `json:"findings,omitempty"` // the first that are wrong or open
 	Problems []string          `json:"problems,omitempty"` // why a side could not be read
+
+	bridged int64 // local messages that follow the last finding
 }
 
 // A Finding is a range of queue offsets with one verdict.
@@ -60,9 +62,21 @@ func (c *Comparison) note(offset int64, v Verdict) {
 	c.Counts[v]++
 	switch n := len(c.Findings); {
 	case !v.Wrong() && !v.Open():
-	case n > 0 && c.Findings[n-1].Verdict == v && c.Findings[n-1].To == offset:
-		c.Findings[n-1].To++
+	case c.continues(offset) && c.Findings[n-1].Verdict == v:
+		c.Findings[n-1].To, c.bridged = offset+1, 0
 	case n < maxFindings/2, n < maxFindings && v.Wrong(): // open ones must not hide these
 		c.Findings = append(c.Findings, Finding{offset, offset + 1, v})
+		c.bridged = 0
 	}
+}
+
+// bridge lets the last finding continue after a local message, which has no verdict.
+func (c *Comparison) bridge(offset int64) {
+	if c.continues(offset) {
+		c.bridged = offset + 1 - c.Findings[len(c.Findings)-1].To
+	}
+}
+
+func (c *Comparison) continues(offset int64) bool {
+	return len(c.Findings) > 0 && c.Findings[len(c.Findings)-1].To+c.bridged == offset
 }

@@ -178,6 +178,7 @@ func (a *audit) explainRest(ctx context.Context) error {
 		err := a.edge.each(a.lane.Queue, from, to, func(m *message.Message) {
 			if _, local := message.Property(m.Properties, delay.PropertyLocal); local { // never forwarded
 				a.see(m.QueueOffset)
+				a.bridge(m.QueueOffset)
 			} else if a.Here++; !a.see(m.QueueOffset) {
 				a.note(m.QueueOffset, a.explain(m))
 			}

@@ -84,3 +84,17 @@ func testReconcileOfDelayedMessages(t *testing.T) {
 	must(t, s.spool.Flush(t.Context()))
 	s.reconciles(false, "3 1 map[delayed:1 equal:1 missing:1] [{1 2 delayed} {3 4 missing}]")
 }
+
+func TestAFindingContinuesAcrossLocalMessages(t *testing.T) {
+	c := Comparison{Counts: map[Verdict]int64{}}
+	for offset, kind := range ".u..u.fu." {
+		if kind == '.' {
+			c.bridge(int64(offset))
+		} else {
+			c.note(int64(offset), map[rune]Verdict{'u': Unasked, 'f': Filtered}[kind])
+		}
+	}
+	if got := fmt.Sprint(c.Findings); got != "[{1 5 unasked} {7 8 unasked}]" {
+		t.Errorf("the findings are %s", got)
+	}
+}
