@@ -68,6 +68,9 @@ func (t *Table) giveUpOrSuspend(c cut, cause Cause, ttl time.Duration) error {
 	if len(t.ledger.read().waiting()) > known { // once, not for as long as the gap grows
 		t.log.Warn("dropped messages; 'sluice gaps' lists them", "stream", gaps[0].Stream, "cause", cause)
 	}
+	for i := range gaps {
+		t.forgetDropped(&gaps[i])
+	}
 	for a, to := range c {
 		t.passFloor(a.queue, to)
 		_ = t.survey(a) // the keeper tries again, and reports

@@ -31,7 +31,7 @@ func (c *OnChange) parse() (paths []bodyfield.Path, thresholds []float64, _ erro
 		name, number, hasThreshold := strings.Cut(field, "=")
 		path, err := bodyfield.ParsePath(strings.TrimPrefix(strings.TrimSpace(name), bodyfield.Prefix))
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, fmt.Errorf("%w, and then =THRESHOLD if small changes do not count", err)
 		}
 		if slices.Contains(paths, path) {
 			return nil, nil, fmt.Errorf("%s is named twice", path)

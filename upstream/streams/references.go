@@ -14,6 +14,7 @@ import (
 	"github.com/sluicemq/sluice/internal/props/bodyfield"
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
 )
 
 const (
@@ -55,6 +56,9 @@ type reference struct {
 	at       time.Time
 	born     int64 // ms since 1970
 	readings []reading
+
+	queue  *spool.Queue // nil until it is stored
+	offset int64
 }
 
 // A reading is the value of one field.
@@ -80,9 +84,9 @@ func newReferences(p *Policy) *references {
 	return r
 }
 
-// unchanged reports whether a message may stay local. Otherwise the message becomes its key's reference.
+// judge reports whether a message may stay local. Otherwise the message becomes its key's reference, which is returned.
 // One that must be forwarded, or lacks a field, leaves its key without a reference.
-func (r *references) unchanged(m *message.Message, mustGo bool, now time.Time) bool {
+func (r *references) judge(m *message.Message, mustGo bool, now time.Time) (unchanged bool, _ *reference) {
 	defer clear(r.values) // they point into the body
 	key, keyed := r.read(m)
 	missing := slices.IndexFunc(r.values[:len(r.thresholds)], func(v bodyfield.Value) bool { return v == nil })
@@ -100,15 +104,17 @@ func (r *references) unchanged(m *message.Message, mustGo bool, now time.Time) b
 		return r.compare(key, m.BornTimestamp, now)
 	}
 	delete(r.byKey, key)
-	return false
+	return false, nil
 }
 
 // read sets r.values, and returns the key of a message.
 func (r *references) read(m *message.Message) (_ referenceKey, ok bool) {
 	bodyfield.Of(m).Read(r.paths, r.values)
-	key, _ := message.Property(m.Properties, r.keyName)
+	var key []byte
 	if r.keyName == "" {
 		key = r.values[len(r.values)-1].Text()
+	} else {
+		key, _ = message.Property(m.Properties, r.keyName)
 	}
 	from, _ := message.Property(m.Properties, propertyFrom) // that upstream does not get the message
 	r.keyText = append(r.keyText[:0], m.Topic...)
@@ -118,16 +124,16 @@ func (r *references) read(m *message.Message) (_ referenceKey, ok bool) {
 	return sha256.Sum256(r.keyText), len(key) > 0 && len(key) < message.MaxPropertiesLen
 }
 
-// compare is unchanged for a message whose values are complete.
-func (r *references) compare(key referenceKey, born int64, now time.Time) bool {
+// compare is judge for a message whose values are complete.
+func (r *references) compare(key referenceKey, born int64, now time.Time) (unchanged bool, _ *reference) {
 	last := r.byKey[key]
 	// The born times show the heartbeats in a backlog that arrives at once.
 	if last != nil && now.Sub(last.at) < r.heartbeat && max(born-last.born, last.born-born) < r.heartbeat.Milliseconds() && !r.movedFrom(last) {
-		return true
+		return true, nil
 	}
 	if last == nil {
 		if !r.makeSpace(now) {
-			return false
+			return false, nil
 		}
 		last = &reference{readings: make([]reading, len(r.thresholds))}
 		r.byKey[key] = last
@@ -136,7 +142,7 @@ func (r *references) compare(key referenceKey, born int64, now time.Time) bool {
 	for i := range last.readings {
 		last.readings[i] = reading{hash: maphash.Bytes(r.seed, r.values[i]), number: r.number(i)}
 	}
-	return false
+	return false, last
 }
 
 func (r *references) movedFrom(last *reference) bool {

@@ -13,7 +13,7 @@ import (
 // as its name is configured.
 type Stream struct {
 	policy atomic.Pointer[Policy]
-	// references is nil without OnChange. It is replaced under both Table.fence and Table.mu.
+	// references is nil without OnChange. It is replaced under all of Table.work, fence and mu.
 	references *references
 
 	// Guarded by Table.mu.

@@ -2,6 +2,7 @@ package streams
 
 import (
 	"bytes"
+	"maps"
 	"time"
 
 	"github.com/sluicemq/sluice/broker/delay"
@@ -44,6 +45,8 @@ func (t *Table) appendCompared(b *spool.Batch, from, to int) {
 			clear(a.stream.references.byKey) // one of them may be a message that is not stored
 		case c.unchanged:
 			a.stream.unchanged++
+		case c.reference != nil:
+			c.reference.queue, c.reference.offset = q, b.Result(c.index).QueueOffset
 		}
 	}
 }
@@ -53,6 +56,7 @@ type comparison struct {
 	index        int // in the batch
 	admittedSize int // bytes of its record before
 	unchanged    bool
+	reference    *reference // that it has become, or nil
 }
 
 // markUnchanged compares the messages [from, to) of a batch. After a failed append, it decides anew.
@@ -75,13 +79,14 @@ func (t *Table) markUnchanged(b *spool.Batch, from, to int) []comparison {
 		if local {
 			return false
 		}
-		unchanged := r.unchanged(m, mustGo || !wasMarked && room < len(unchangedMark), now)
-		compared = append(compared, comparison{index: i, admittedSize: int(m.StoreSize), unchanged: unchanged})
-		if unchanged {
+		c := comparison{index: i, admittedSize: int(m.StoreSize)}
+		c.unchanged, c.reference = r.judge(m, mustGo || !wasMarked && room < len(unchangedMark), now)
+		compared = append(compared, c)
+		if c.unchanged {
 			marked = append(append(marked[:0], unchangedMark...), m.Properties...)
 			m.Properties = marked
 		}
-		return unchanged != wasMarked
+		return c.unchanged != wasMarked
 	})
 	return compared
 }
@@ -104,6 +109,21 @@ func kindOf(m *message.Message) (local, mustGo bool) {
 		return true
 	})
 	return local, mustGo
+}
+
+// forgetDropped removes the references that an upstream has lost in a gap, so that the next message of each such key
+// is forwarded. The caller holds work.
+func (t *Table) forgetDropped(g *Gap) {
+	r := t.Of(g.Topic).references
+	if r == nil || g.Upstream == "" || g.Count == 0 {
+		return
+	}
+	q := t.spool.Queue(g.Topic, g.Queue)
+	t.comparing.Lock()
+	defer t.comparing.Unlock()
+	maps.DeleteFunc(r.byKey, func(_ referenceKey, last *reference) bool {
+		return last.queue == q && g.From <= last.offset && last.offset < g.To
+	})
 }
 
 // unchangedIn sums up the unchanged messages of q in [from, to), as far as they can be read.

@@ -287,6 +287,20 @@ func TestUnchangedMessagesThatExpireAreNoLoss(t *testing.T) {
 	})
 }
 
+func TestOnlyAKeyWhoseReferenceIsDroppedGoesAgain(t *testing.T) {
+	p := freezers()
+	p.MaxMessages, p.WhenFull = 4, DropOldest
+	bubble(t, with(p), func(_ *testing.T, s *site) {
+		delivered, dropped := freezer("a", 1), freezer("b", 1)
+		s.goes("t", "+", delivered)
+		s.forward("core", "t", 1)
+		s.goes("t", "+---", dropped, dropped, dropped, dropped)
+		s.goes("t", "-", dropped)
+		pass(5 * time.Second)
+		s.goes("t", "-+-", delivered, dropped, dropped)
+	})
+}
+
 func TestAStreamThatCannotCompareIsReported(t *testing.T) {
 	bubble(t, with(freezers()), func(t *testing.T, s *site) {
 		reports := func(body, want string) {
@@ -308,7 +322,10 @@ func TestAStreamThatCannotCompareIsReported(t *testing.T) {
 
 func TestKeysBeyondTheLimitGoUntilOthersFallSilent(t *testing.T) {
 	r, now := newReferences(new(freezers())), time.Now()
-	unchanged := func(id int) bool { return r.unchanged(new(freezer(strconv.Itoa(id), 1)), false, now) }
+	unchanged := func(id int) bool {
+		is, _ := r.judge(new(freezer(strconv.Itoa(id), 1)), false, now)
+		return is
+	}
 	for id := range maxReferences + 1 {
 		unchanged(id)
 	}
@@ -325,7 +342,7 @@ func TestInvalidOnChange(t *testing.T) {
 	fields := func(list ...string) Policy { return Policy{OnChange: OnChange{Fields: list}} }
 	for want, p := range map[string]Policy{
 		"decimal point": fields("c=0", "5"), "want a threshold": fields("c=5%"), "0 or more": fields("c=-1"), "as in celsius": fields("c=NaN"),
-		"twice": fields("c", "body.c=1"), "not a field": fields("c>1"), "ordering_key": {KeyField: "a..b"},
+		"twice": fields("c", "body.c=1"), "not a field": fields("c>1"), "then =THRESHOLD": fields("c:0.5"), "without $.": fields("$.c"), "ordering_key": {KeyField: "a..b"},
 		"no effect":     {OnChange: OnChange{Heartbeat: time.Minute}},
 		"ack: upstream": {Ack: protocol.LevelUpstream, OnChange: freezers().OnChange},
 	} {

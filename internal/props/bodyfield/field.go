@@ -6,6 +6,7 @@ import (
 	"encoding/json/jsontext"
 	"fmt"
 	"regexp"
+	"strings"
 )
 
 // Prefix begins the name of a field wherever a property's name could stand too.
@@ -23,6 +24,9 @@ type Path string
 
 // ParsePath reads a path without its Prefix.
 func ParsePath(text string) (Path, error) {
+	if strings.HasPrefix(text, "$.") {
+		return "", fmt.Errorf("%.64q is JSONPath: write it without $. at its start", text)
+	}
 	if path := LeadingPath(text); path != "" && len(path) == len(text) {
 		return path, nil
 	}
