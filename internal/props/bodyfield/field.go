@@ -12,12 +12,10 @@ import (
 // Prefix begins the name of a field wherever a property's name could stand too.
 const Prefix = "body."
 
-// Pattern is the regular expression of a Path. A hyphen cannot end a name, because two begin a comment in a filter.
-const Pattern = name + `(?:[.-]` + name + `)*`
-
 const name = `[\pL\pM\pN_$@]+`
 
-var leadingPath = regexp.MustCompile(`^` + Pattern)
+// leadingPath matches a Path. A hyphen cannot end a name, because two begin a comment in a filter.
+var leadingPath = regexp.MustCompile(`^` + name + `(?:[.-]` + name + `)*`)
 
 // A Path is the names of nested members, and the indexes of array elements, joined by dots. A name may have dots itself.
 type Path string
