@@ -115,6 +115,11 @@ func TestOverlayWithOldKeyNamesUpgrade(t *testing.T) {
 		offline.start(current)
 		for _, id := range []string{"shop-1", "shop-2"} {
 			c.awaitListed(current, id+` +online .*  `+version)
+			// Until an edge has connected, the restarted core lists it by its saved report.
+			eventually(t, func() error {
+				_, err := output(current.command(bounded(t), t, "status", "--edge", id, "-c", c.config))
+				return err
+			})
 			c.expectRemoteCommands(current, id, "http.limits.messages: 77")
 			c.expectRemoteCommands(current, id, "set: [site=a]")
 		}
