@@ -73,7 +73,7 @@ func (c *Comparison) note(offset int64, v Verdict) {
 // bridge lets the last finding continue after a local message, which has no verdict.
 func (c *Comparison) bridge(offset int64) {
 	if c.continues(offset) {
-		c.bridged = offset + 1 - c.Findings[len(c.Findings)-1].To
+		c.bridged++
 	}
 }
 

@@ -29,9 +29,11 @@ func (k keySource) of(m *message.Message) []byte { return k.ofContent(m.Properti
 
 // ofContent returns a message's key, which is empty if it has none. Equal keys of different edges differ.
 func (k keySource) ofContent(properties []byte, body bodyfield.Body) []byte {
-	key, _ := message.Property(properties, k.property)
+	var key []byte
 	if k.field != "" {
 		key = body.Field(k.field).Text()
+	} else {
+		key, _ = message.Property(properties, k.property)
 	}
 	if edge := origin.Of(properties); len(edge) > 0 && len(key) > 0 {
 		return slices.Concat(edge, []byte{0x02}, key)

@@ -59,7 +59,7 @@ type comparison struct {
 	reference    *reference // that it has become, or nil
 }
 
-// markUnchanged compares the messages [from, to) of a batch. After a failed append, it decides anew.
+// markUnchanged compares the messages [from, to) of a batch. After a failed append, it compares them again.
 func (t *Table) markUnchanged(b *spool.Batch, from, to int) []comparison {
 	compared := make([]comparison, 0, to-from)
 	now := time.Now()
