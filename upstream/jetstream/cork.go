@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"bytes"
+	"context"
 	"net/http"
 	"sync"
 
@@ -24,18 +25,17 @@ func (c *natsConn) write(m *nats.Msg, size int) error {
 	k := &c.corked
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	ended := c.s.link.Corked()
-	if ended == nil || !c.webSocket || k.bytes+size > maxCorkedBytes {
+	cork := c.s.link.Corked()
+	if cork == nil || !c.webSocket || k.bytes+size > maxCorkedBytes {
 		c.uncorkLocked()
 		return c.publishNow(m)
 	}
 	if k.messages == nil {
-		go func() {
-			<-ended
+		context.AfterFunc(cork, func() {
 			k.mu.Lock()
 			defer k.mu.Unlock()
 			c.uncorkLocked()
-		}()
+		})
 	}
 	header := nats.Header(http.Header(m.Header).Clone())
 	k.messages = append(k.messages, &nats.Msg{Subject: m.Subject, Reply: m.Reply, Header: header, Data: bytes.Clone(m.Data)})

@@ -1,20 +1,23 @@
 package link
 
+import "context"
+
 // Cork has the connections of the Link's Meters collect small writes until uncork is called. Each then passes them on
 // in one write, which a tunnel compresses together.
 func (l *Link) Cork() (uncork func()) {
-	ended := make(chan struct{})
-	l.cork.Store(&ended)
+	cork, end := context.WithCancel(context.Background())
+	l.cork.Store(&cork)
 	return func() {
-		l.cork.CompareAndSwap(&ended, nil)
-		close(ended)
+		l.cork.CompareAndSwap(&cork, nil)
+		end()
 	}
 }
 
-// Corked returns a channel that is closed when the Link's cork ends, or nil if it has none.
-func (l *Link) Corked() <-chan struct{} {
-	if ended := l.cork.Load(); ended != nil {
-		return *ended
+// Corked returns a context that ends with the Link's cork, or nil if it has none. A cork can outlast a connection,
+// so wait for its end with context.AfterFunc and not in a goroutine.
+func (l *Link) Corked() context.Context {
+	if cork := l.cork.Load(); cork != nil {
+		return *cork
 	}
 	return nil
 }
@@ -23,9 +26,9 @@ func (l *Link) Corked() <-chan struct{} {
 func (c *meteredConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if ended := c.link.cork.Load(); ended != nil && c.err == nil && len(c.corked)+len(p) <= writeChunk {
+	if cork := c.link.Corked(); cork != nil && c.err == nil && len(c.corked)+len(p) <= writeChunk {
 		if c.corked == nil {
-			go c.flushAfter(*ended)
+			context.AfterFunc(cork, c.flush)
 		}
 		c.corked = append(c.corked, p...)
 		return len(p), nil
@@ -37,8 +40,7 @@ func (c *meteredConn) Write(p []byte) (int, error) {
 	return c.write(p)
 }
 
-func (c *meteredConn) flushAfter(ended <-chan struct{}) {
-	<-ended
+func (c *meteredConn) flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.flushLocked()

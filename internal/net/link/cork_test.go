@@ -1,6 +1,7 @@
 package link
 
 import (
+	"errors"
 	"net"
 	"slices"
 	"strings"
@@ -45,6 +46,21 @@ func TestCorkJoinsSmallWritesInOrder(t *testing.T) {
 		socket.err = nil
 		if _, err := c.Write([]byte("f")); err == nil {
 			t.Error("a write succeeded after earlier bytes were lost")
+		}
+	})
+}
+
+// The bubble fails if a goroutine still waits for the cork's end.
+func TestClosedConnectionLeavesNothingWaitingForACork(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		l := New(Options{})
+		near, _ := net.Pipe()
+		c := NewMeter(timeout).Wrap(&conn{Conn: near, link: l})
+		l.Cork()
+		_, err := c.Write([]byte("a"))
+		err = errors.Join(err, c.Close())
+		if err != nil {
+			t.Error(err)
 		}
 	})
 }

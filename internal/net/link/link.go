@@ -47,7 +47,7 @@ type Link struct {
 	proxy    *proxy          // nil without one
 
 	fence atomic.Pointer[func(context.Context) error]
-	cork  atomic.Pointer[chan struct{}] // closed at its end; nil without one
+	cork  atomic.Pointer[context.Context] // see Corked
 
 	dailyBudget atomic.Int64 // bytes; 0 without one
 	untilAlarm  atomic.Int64 // estimated bytes; see NotifyAfter
