@@ -42,6 +42,7 @@ func ClosedByPeer(err error) bool {
 // closes is the part of a search that concerns closed connections.
 type closes struct {
 	closedTo int64         // the messages before this offset were in flight at a close
+	triedTo  int64         // offset after the last message whose trial has ended in a close
 	idle     time.Duration // before the next trial; 0 until one has measured the server's reaction
 }
 
@@ -61,6 +62,9 @@ func (t *Transfer) judgeClose(e *ClosedError) error {
 	}
 	reaction := max(e.After, minReaction)
 	s.idle = 3 * reaction
+	if e.Tried {
+		s.triedTo = t.firstOffset() + 1
+	}
 	switch {
 	case !e.Tried || reaction > maxReaction:
 		s.idle = 0

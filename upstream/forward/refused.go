@@ -68,6 +68,9 @@ func (t *Transfer) noteDelivered(from, last int64) {
 		t.evidence().record(s.refused.Code, func(h *refusal.History) { h.RecoveredAt = time.Now() })
 		s.to = 0
 	}
+	if from < s.triedTo && s.triedTo <= last+1 { // most messages get past random closes before an experiment begins
+		t.evidence().record(codeClosed, func(h *refusal.History) { h.RecoveredAt = time.Now() })
+	}
 	s.rule, s.next, s.alone, s.rejectedTo = rule, refusal.Action{}, false, 0
 	if t.State.Acked >= max(s.to, s.closedTo, rule.Horizon()) {
 		t.State.search = nil

@@ -11,9 +11,10 @@ import (
 
 // A gate is a driver without probes that refuses all messages unless it is open. It takes one batch at a time.
 type gate struct {
-	open  bool
-	vague bool // its refusals are not definite
-	slots []Slot
+	open   bool
+	vague  bool // its refusals are not definite
+	closes bool // it refuses by closing the connection
+	slots  []Slot
 }
 
 func (g *gate) Serve(context.Context) error               { return nil }
@@ -30,6 +31,10 @@ func (g *gate) Prepare(_ []message.Message, slots []Slot) (Request, error) {
 }
 
 func (g *gate) Send() (int, error) {
+	if !g.open && g.closes {
+		Mark(g.slots, Unknown)
+		return len(g.slots), &ClosedError{Err: errRefused, Tried: true}
+	}
 	if !g.open {
 		Mark(g.slots, Refused)
 		return len(g.slots), &SuspectError{Err: errRefused, Definite: !g.vague}
@@ -67,6 +72,39 @@ func TestWithoutProbesAnotherQueueIsTheWitness(t *testing.T) {
 			}
 			if rejected != c.rejected {
 				t.Errorf("after a witness %s, rejected: %t", name, rejected)
+			}
+		})
+	}
+}
+
+// The first two closes may be another message's fault, and the third is that of a trial.
+func TestMessageThatPassesAfterItsTrialIsNoWitness(t *testing.T) {
+	for closes, want := range map[int]bool{0: true, 1: true, 3: false} {
+		fixture.Bubble(t, func(t *testing.T) {
+			g := &gate{closes: true}
+			core := New(g, nil)
+			core.UseSettings("gate")
+			send := func(queue int, offset int64, open bool) error {
+				g.open = open
+				b := Batch{Source: Source{Queue: queue}, Messages: []message.Message{{QueueOffset: offset}}}
+				return core.Start(t.Context(), b).Wait().Err
+			}
+			for range closes {
+				if send(1, 0, false) == nil {
+					t.Fatal("a closed gate has accepted a message")
+				}
+			}
+			rejected := false
+			for second := range int64(25) {
+				time.Sleep(time.Second)
+				err := send(1, second, true)
+				if err != nil {
+					t.Fatal(err)
+				}
+				rejected = rejected || Rejection(send(0, 0, false)) != nil
+			}
+			if rejected != want {
+				t.Errorf("after %d closes in the other queue, rejected: %t", closes, rejected)
 			}
 		})
 	}

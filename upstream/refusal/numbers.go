@@ -8,6 +8,8 @@ const (
 	repeatFor = 10 * time.Second
 	// carefulFor replaces it, with attempts that are carefulPause apart, at a server that is flaky or has a time window.
 	carefulFor, carefulPause = 30 * time.Second, time.Second
+	// carefulAttempts is the least number of those at a flaky server. Each may fail by chance, however long it takes.
+	carefulAttempts = 12
 	// confirmFor is how long it is repeated after a later one has got through.
 	confirmFor = 2 * time.Second
 	// minAttempts is the least number of attempts in each of those periods, however slow they are.

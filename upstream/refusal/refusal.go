@@ -153,7 +153,12 @@ func (s State) Refused(r Refusal, f Facts) (State, Action) {
 	s = s.count(r, f)
 	precedent, flaky := f.History.Precedent(f.Now), f.History.flaky(f.Now.Add(-2*r.Pause))
 	quota := r.Pause > 0
-	early := s.attempts < minAttempts || (!precedent && f.Now.Sub(s.since) < s.patience(f))
+	age := f.Now.Sub(s.since)
+	careful := s.careful(f, age)
+	early := s.attempts < minAttempts || (!precedent && (careful || age < repeatFor))
+	if careful && flaky && s.run == 0 { // the server has turned out flaky since the probe began, so the witness may have been luck
+		s.witness = mark{}
+	}
 	// A request that never fits a quota gets the same response as one that must wait, and shows only when waiting helps no other.
 	waitingHelps := f.Now.Sub(f.History.RecoveredAt) < quotaFor+2*r.Pause
 	switch {
@@ -186,12 +191,15 @@ func (s State) Refused(r Refusal, f Facts) (State, Action) {
 	return s.beginRound(f)
 }
 
-// patience returns how long the first message is repeated before the first probe.
-func (s State) patience(f Facts) time.Duration {
-	if s.first.Pause == 0 && !f.Replay && (s.first.InOrder || f.History.flaky(s.since)) {
-		return carefulFor
+// careful reports whether the server calls for more attempts of the first message, which has failed for age.
+func (s State) careful(f Facts, age time.Duration) bool {
+	switch {
+	case s.first.Pause > 0 || f.Replay:
+		return false
+	case f.History.flaky(s.since):
+		return age < carefulFor || s.attempts < carefulAttempts
 	}
-	return repeatFor
+	return s.first.InOrder && age < carefulFor
 }
 
 // count adds a refusal to the experiment, or begins one.
@@ -215,7 +223,7 @@ func (s State) count(r Refusal, f Facts) State {
 func (s State) pause(f Facts) Action {
 	age := max(f.Now.Sub(s.since), f.FailingFor)
 	longest := maxPause
-	if age < carefulFor && s.patience(f) == carefulFor {
+	if s.careful(f, age) {
 		longest = carefulPause
 	}
 	return Action{Step: Repeat, Pause: min(max(age/2, minPause), longest), Exhausted: s.exhausted}

@@ -251,6 +251,36 @@ func TestNeedlessVerdictsAreRareAtAFlakyServer(t *testing.T) {
 	}
 }
 
+func TestFlakyServerGetsEnoughAttemptsHoweverSlowTheyAre(t *testing.T) {
+	const attemptTakes = 10 * time.Second
+	s, f := State{}, Facts{Now: start, CanProbe: true, History: History{RecoveredAt: start}}
+	for attempt := 1; attempt <= carefulAttempts; attempt++ {
+		var a Action
+		s, a = s.Refused(Refusal{To: 1, Code: code}, f)
+		if (a.Step == Probe) != (attempt == carefulAttempts) || a.Pause > carefulPause {
+			t.Fatalf("attempt %d is followed by %+v", attempt, a)
+		}
+		f.Now = f.Now.Add(attemptTakes)
+	}
+}
+
+func TestRecoveryElsewhereVoidsAnEarlyWitness(t *testing.T) {
+	for recovers, want := range map[bool]Step{false: SetAside, true: Repeat} {
+		r, f := Refusal{To: 1, Code: code}, Facts{Now: start, CanProbe: true}
+		s, _ := State{}.Refused(r, f)
+		f.Now = start.Add(repeatFor)
+		s, _ = s.Refused(r, f)
+		s, _ = s.Probed(1, Passed, f)
+		if recovers {
+			f.History.RecoveredAt = f.Now
+		}
+		_, a := refuseFor(s, r, f, 2*confirmFor)
+		if a.Step != want {
+			t.Errorf("with a recovery %t, the last action is %+v", recovers, a)
+		}
+	}
+}
+
 // refuseFor refuses a request each second, and returns the first action that is neither a wait nor a repeat.
 func refuseFor(s State, r Refusal, f Facts, d time.Duration) (_ State, a Action) {
 	for end := f.Now.Add(d); f.Now.Before(end); f.Now = f.Now.Add(time.Second) {
