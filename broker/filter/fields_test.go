@@ -12,6 +12,7 @@ const fieldsBody = `{"celsius":-18.5,"whole":5.0,"zero":-0.0,"id":90071992547409
 
 func TestFieldsOfABody(t *testing.T) {
 	properties := message.AppendProperty(nil, "limit", "-19.5")
+	properties = message.AppendProperty(properties, "unit", "C")
 	for sql, want := range map[string]bool{
 		"body.celsius > -19": true, "body.celsius > -18": false, "body.celsius = -18.5": true, "-body.celsius > 18": true,
 		"body.celsius BETWEEN -19 AND -18": true, "body.celsius > limit": true, "body.whole = 5": true, "body.zero >= 0": true,
@@ -21,6 +22,7 @@ func TestFieldsOfABody(t *testing.T) {
 		"body.open": true, "NOT body.open": false, "NOT body.shut": true, "body.shut = FALSE": true, "TRUE = body.open": true,
 		"body.none IS NULL": true, "body.missing IS NULL": true, "body.missing <> 1": false, "NOT body.missing": false,
 		"body.state > 1": false, "NOT (body.state > 1)": false, "body.state > 1 OR body.open": true, "body IS NULL": true,
+		"-body.celsius > unit OR body.open": true, "-body.id > unit OR body.open": true,
 	} {
 		p, err := ParseWithFields(sql)
 		if err != nil {

@@ -55,7 +55,9 @@ func (v *value) negated() value {
 	case integer, long:
 		return value{kind: v.kind, field: v.field, number: -v.number}
 	case double:
-		return floatValue(-v.float())
+		negative := floatValue(-v.float())
+		negative.field = v.field
+		return negative
 	}
 	return value{}
 }
