@@ -69,7 +69,8 @@ func TestThousandsOfRetainedValuesReachANewSubscriber(t *testing.T) {
 func TestDefaultOfMaxRetainedFitsASubscribersQueue(t *testing.T) {
 	for queued, want := range map[int]int{0: 16 << 20, 16 << 20: 8 << 20, 1 << 30: 16 << 20} {
 		o := Options{MaxQueued: queued}
-		if o.setDefaults(); o.MaxRetained != want {
+		o.setDefaults()
+		if o.MaxRetained != want {
 			t.Errorf("max_queued %d: %d", queued, o.MaxRetained)
 		}
 	}

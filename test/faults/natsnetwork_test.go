@@ -100,7 +100,8 @@ func (s *natsSite) createStreams(replicas int, placement *jetstream.Placement) {
 
 // prepareFault stops the producer unless the site is to stay busy, and returns when the downlink waits.
 func (s *natsSite) prepareFault(busy bool) {
-	if s.awaitFresh(); !busy {
+	s.awaitFresh()
+	if !busy {
 		s.stopSending()
 		s.awaitAcknowledged()
 	}
