@@ -7,14 +7,12 @@ import (
 	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/props/httpprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/rocketmq/duetime"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 )
-
-// propertyFrom marks a message that a sidecar has fetched from an upstream.
-const propertyFrom = "SLUICE_FROM"
 
 // traits is what one pass over a message's properties finds. Its slices alias the properties.
 type traits struct {
@@ -113,7 +111,7 @@ func (t *traits) read(name, value []byte) {
 		t.marked = t.marked || landing.IsInputMark(value)
 	case httpprops.RelayRequest:
 		t.httpRequest = true
-	case propertyFrom:
+	case origin.PropertyFrom:
 		t.downlinked = true
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -146,7 +147,7 @@ func (b *bridge) client(filter string) *device {
 // commands returns the bodies that the downlink has stored.
 func (b *bridge) commands() (bodies []string) {
 	fixture.Must(b.t, b.spool.EachRecord(0, func(v *message.View) bool {
-		if from, _ := message.Property(v.Properties(), downlink.PropertyFrom); len(from) > 0 {
+		if from, _ := message.Property(v.Properties(), origin.PropertyFrom); len(from) > 0 {
 			bodies = append(bodies, string(v.Body()))
 		}
 		return true

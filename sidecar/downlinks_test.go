@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -107,7 +108,7 @@ func (i *instance) wantCommands(want ...string) {
 		got = nil
 		queues := map[int32]bool{}
 		err := i.spool.EachRecord(0, func(v *message.View) bool {
-			if from, _ := message.Property(v.Properties(), downlink.PropertyFrom); string(from) == "core" && string(v.Topic()) == "commands" {
+			if from, _ := message.Property(v.Properties(), origin.PropertyFrom); string(from) == "core" && string(v.Topic()) == "commands" {
 				got, queues[v.QueueID()] = append(got, string(v.Body())), true
 			}
 			return true

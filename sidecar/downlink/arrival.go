@@ -25,8 +25,6 @@ import (
 
 // Properties of messages that come down.
 const (
-	// PropertyFrom names the upstream. Lanes do not send the message back there.
-	PropertyFrom = expiry.PropertyFrom
 	// PropertyVia lists the edges that have fetched the message, with commas between.
 	// It ends circles that lead through several.
 	PropertyVia = "SLUICE_VIA"
@@ -158,7 +156,7 @@ func (l *link) local(a *fetch.Message, left time.Duration, upstreamNow time.Time
 	m.ID, m.OrderingKey = cmp.Or(props[message.PropertyUniqueKey], a.ID), cmp.Or(props[message.PropertyShardingKey], a.OrderingKey)
 	m.Key, m.Tag = props[message.PropertyKeys], props[message.PropertyTags]
 	m.WaitedLevel, _ = strconv.Atoi(props[message.PropertyDelay])
-	props[PropertyFrom], props[PropertyVia] = l.Upstream, identity.Path(props[PropertyVia]).Fetched(l.o.Edge)
+	props[origin.PropertyFrom], props[PropertyVia] = l.Upstream, identity.Path(props[PropertyVia]).Fetched(l.o.Edge)
 	if l.To == streams.GapTopic && props[origin.Property]+props[forward.PropertyEdge] == "" {
 		props[origin.Property] = l.Upstream // else it would pass for a gap record of this sidecar
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -64,13 +65,13 @@ func TestCirclesEndAndPropertiesThatSteerABrokerStayBehind(t *testing.T) {
 	err := l.Store(t.Context(), fetch.Whole, []fetch.Message{
 		{Properties: map[string]string{"SLUICE_EDGE": "here"}},
 		{Properties: map[string]string{"SLUICE_EDGE": "there", PropertyVia: "here,there"}},
-		{Properties: map[string]string{PropertyVia: "there", PropertyFrom: "theirs", "shop": "7", "forged": "x\x02DELAY\x013",
+		{Properties: map[string]string{PropertyVia: "there", origin.PropertyFrom: "theirs", "shop": "7", "forged": "x\x02DELAY\x013",
 			message.PropertyDelay: "3", message.PropertyTransactionPrepared: "true", message.PropertyUniqueKey: "id"}},
 	}, fetch.Clock{})
 	if err != nil || l.status().Looped != 2 || len(*stored) != 1 {
 		t.Fatalf("%+v, %v", l.status(), err)
 	}
-	m, want := (*stored)[0], map[string]string{PropertyVia: "there,here", PropertyFrom: "core", "shop": "7"}
+	m, want := (*stored)[0], map[string]string{PropertyVia: "there,here", origin.PropertyFrom: "core", "shop": "7"}
 	if got := message.ParseProperties(m.Encoded); !maps.Equal(got, want) || m.ID != "id" {
 		t.Errorf("id %s, properties %v", m.ID, got)
 	}

@@ -21,7 +21,6 @@ const (
 
 	propertyTTL     = "SLUICE_TTL"
 	propertySubject = "SLUICE_SUBJECT"
-	propertyFrom    = "SLUICE_FROM"
 	propertyVia     = "SLUICE_VIA"
 	propertyNotice  = "SLUICE_DEAD_LETTER"
 	propertyLocal   = "SLUICE_LOCAL"
@@ -47,7 +46,7 @@ func setterOf[T string | []byte](name T) setter {
 		return byProducer
 	case cargo.PropertyEdge, propertyVia, propertyNotice, propertyOrigin, duetime.PropertyLevel:
 		return byPeer
-	case propertyFrom, expiry.PropertyFetched, tracking.Property, propertyLocal, cargo.PropertyMark:
+	case origin.PropertyFrom, expiry.PropertyFetched, tracking.Property, propertyLocal, cargo.PropertyMark:
 		return byThisSidecar
 	}
 	return byNobody
@@ -93,7 +92,7 @@ func Screen(dst, group []byte, topic string, props []byte) ([]byte, error) {
 
 // isFetched reports whether a downlink has brought a message. No producer can set that property.
 func isFetched(props []byte) bool {
-	_, fetched := message.Property(props, propertyFrom)
+	_, fetched := message.Property(props, origin.PropertyFrom)
 	return fetched
 }
 

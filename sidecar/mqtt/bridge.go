@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
-	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 )
 
 const (
@@ -37,7 +37,7 @@ type bridges struct {
 
 // carries reports whether a message of a local topic has come by a bridge. No producer can name an upstream.
 func (b *bridges) carries(topic string, properties []byte) bool {
-	from, fetched := message.Property(properties, expiry.PropertyFrom)
+	from, fetched := message.Property(properties, origin.PropertyFrom)
 	if !fetched {
 		return false
 	}

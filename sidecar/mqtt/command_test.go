@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sluicemq/sluice/internal/props/mqttprops"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -44,7 +45,7 @@ func TestCommandExpiresWhenTheClockIsSetAfterAReboot(t *testing.T) {
 			m := message.Message{Topic: "commands", Body: []byte(ttl)}
 			m.SetProperty(message.PropertyKeys, ttl)
 			m.SetProperty(mqttprops.Retain, "true")
-			m.SetProperty(expiry.PropertyFrom, "core")
+			m.SetProperty(origin.PropertyFrom, "core")
 			m.SetProperty(expiry.PropertyTTL, ttl)
 			m.SetProperty(expiry.PropertyFetched, judge.Stamp(m.Topic, time.Minute, time.Now()))
 			topic <- m

@@ -169,7 +169,7 @@ func (d *Door) publicationOf(f Feed, m *message.Message, bridged bool) (p public
 	}
 	p = publication{Topic: f.Topic, Payload: body, QoS: 1}
 	p.takeStored(m.Properties)
-	_, p.Fed = message.Property(m.Properties, expiry.PropertyFrom)
+	_, p.Fed = message.Property(m.Properties, origin.PropertyFrom)
 	if bridged {
 		p.takeBridged(m.Properties)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/deadletters"
@@ -109,8 +110,8 @@ func TestRulesShapeMessagesButNotGapRecords(t *testing.T) {
 		s.start()
 		s.put("t", "low", 1, "level", "1")
 		s.put("t", "high", 2, "level", "3")
-		s.put("t", "loop", 1, "level", "3", PropertyFrom, "core")
-		s.put("t", "relayed", 1, "level", "3", PropertyFrom, "elsewhere")
+		s.put("t", "loop", 1, "level", "3", origin.PropertyFrom, "core")
+		s.put("t", "relayed", 1, "level", "3", origin.PropertyFrom, "elsewhere")
 		s.put("other", "", 1)
 		s.put(streams.GapTopic, "", 1)
 		s.drained()

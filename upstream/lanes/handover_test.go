@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/spool/segment/faultfs"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -54,7 +55,7 @@ func TestRenameContinuesWhereTheOldNameStopped(t *testing.T) {
 				s.settings = only("central", s.core, "a")
 				change(s)
 				s.core.behave(nil)
-				s.put("t", "", 1, PropertyFrom, "core") // from a downlink of the old name
+				s.put("t", "", 1, origin.PropertyFrom, "core") // from a downlink of the old name
 				s.drained()
 				s.core.wantSent(8)
 				s.wantOrphans("[]")

@@ -6,13 +6,11 @@ import (
 	"strings"
 
 	"github.com/sluicemq/sluice/internal/props/bodyfield"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanerule"
 )
-
-// PropertyFrom names the upstream from which a message came down. It is not sent back there.
-const PropertyFrom = "SLUICE_FROM"
 
 // PropertyLocal marks a record that is only for local consumers. No lane forwards or counts it.
 const PropertyLocal = "SLUICE_LOCAL"
@@ -60,7 +58,7 @@ func (r *rule) admits(properties []byte) bool {
 	if !bytes.Contains(properties, []byte("SLUICE_")) {
 		return true
 	}
-	from, down := message.Property(properties, PropertyFrom)
+	from, down := message.Property(properties, origin.PropertyFrom)
 	cameFromThere := down && (string(from) == r.Upstream || slices.Contains(r.Failover, string(from)) || slices.Contains(r.formerNames, string(from)))
 	return !localOnly(properties) && !hasReturned(properties, r.brokerID) && !cameFromThere
 }

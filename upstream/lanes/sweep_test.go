@@ -190,7 +190,7 @@ func TestWhatALaterMessageSupersedes(t *testing.T) {
 		"same terms":      {[]string{mqttprops.Retain, "1", mqttprops.Expiry, "9"}, []string{mqttprops.Expiry, "9", mqttprops.Retain, "1"}, "[1]"},
 		"filtered":        {nil, []string{"unwanted", "1"}, "[0]"},
 		"local":           {nil, []string{PropertyLocal, "unchanged"}, "[0]"},
-		"from there":      {nil, []string{PropertyFrom, "core"}, "[0]"},
+		"from there":      {nil, []string{origin.PropertyFrom, "core"}, "[0]"},
 		"another edge":    {[]string{origin.Property, "site-1"}, []string{origin.Property, "site-2"}, "[0 1]"},
 		"not retained":    {[]string{mqttprops.Retain, "1"}, nil, "[0 1]"},
 		"expiring":        {nil, []string{mqttprops.Expiry, "1"}, "[0 1]"},

@@ -116,7 +116,7 @@ func (r *references) read(m *message.Message) (_ referenceKey, ok bool) {
 	} else {
 		key, _ = message.Property(m.Properties, r.keyName)
 	}
-	from, _ := message.Property(m.Properties, propertyFrom) // that upstream does not get the message
+	from, _ := message.Property(m.Properties, origin.PropertyFrom) // that upstream does not get the message
 	r.keyText = append(r.keyText[:0], m.Topic...)
 	for _, part := range [...][]byte{origin.Of(m.Properties), from, key[:min(len(key), message.MaxPropertiesLen)]} {
 		r.keyText = append(append(r.keyText, 0x02), part...) // no topic or property has this byte

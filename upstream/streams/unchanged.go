@@ -22,9 +22,6 @@ import (
 // unchangedMark begins the properties of an unchanged message.
 var unchangedMark = message.AppendProperty(nil, delay.PropertyLocal, "unchanged")
 
-// propertyFrom names the upstream from which a downlink has fetched a message.
-const propertyFrom = "SLUICE_FROM"
-
 // appendCompared is commit.Append for admitted messages of which some have a stream with OnChange.
 // The caller holds the fence.
 func (t *Table) appendCompared(b *spool.Batch, from, to int) {

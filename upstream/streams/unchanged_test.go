@@ -110,7 +110,7 @@ func TestAFieldWithoutAThresholdGoesWithAnyChange(t *testing.T) {
 
 func TestReferencesAreForEachTopicOriginAndKey(t *testing.T) {
 	bubble(t, with(freezers()), func(_ *testing.T, s *site) {
-		all := []message.Message{freezer("a", 1), freezer("b", 1), freezer("a", 1, origin.Property, "x"), freezer("a", 1, propertyFrom, "x")}
+		all := []message.Message{freezer("a", 1), freezer("b", 1), freezer("a", 1, origin.Property, "x"), freezer("a", 1, origin.PropertyFrom, "x")}
 		s.goes("t", "++++", all...)
 		s.goes("t-2", "++++", all...)
 		s.goes("other", "++", all[0], all[0])

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/delay"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/archive"
 	"github.com/sluicemq/sluice/spool/offline"
@@ -31,13 +32,13 @@ type Rescue struct {
 	selection    archive.Selection
 	upstreams    []string // whose messages are exported
 	readers      readers
-	letters      map[origin]bool // exported ones; after a crash the backlog may still have them
+	letters      map[place]bool // exported ones; after a crash the backlog may still have them
 	timer        *delay.Scan
 	transactions transaction.Scan
 }
 
-// An origin identifies a stored message.
-type origin struct {
+// A place identifies a stored message.
+type place struct {
 	topic        string
 	queue        int32
 	offset, born int64
@@ -49,7 +50,7 @@ func New(s *offline.Store, selection archive.Selection) (*Rescue, error) {
 	if len(names) == 0 || !isSidecar(s.Dir()) {
 		return nil, nil
 	}
-	r := &Rescue{store: s, upstreams: names, letters: map[origin]bool{}}
+	r := &Rescue{store: s, upstreams: names, letters: map[place]bool{}}
 	var err error
 	if r.readers, err = loadReaders(s); err != nil || slices.ContainsFunc(names, r.unknown) {
 		return nil, err
@@ -96,7 +97,7 @@ var letterKinds = map[deadletters.State]undelivered.Kind{
 func (r *Rescue) Begin(selection archive.Selection, add func(*message.Message) error) error {
 	r.selection = selection
 	damaged, err := deadletters.ReadLetters(r.lettersDir(), func(l deadletters.Letter, m *message.Message) error {
-		at := origin{l.Topic, m.QueueID, m.QueueOffset, m.BornTimestamp}
+		at := place{l.Topic, m.QueueID, m.QueueOffset, m.BornTimestamp}
 		switch {
 		case !r.matches(m):
 		case !r.exports(l.Upstream):
@@ -123,7 +124,7 @@ func (r *Rescue) Record(v *message.View, selected bool) bool {
 		!r.selection.Matches(topic, v.QueueID(), v.StoreTimestamp()) {
 		return selected
 	}
-	if r.letters[origin{topic, v.QueueID(), v.QueueOffset(), v.BornTimestamp()}] {
+	if r.letters[place{topic, v.QueueID(), v.QueueOffset(), v.BornTimestamp()}] {
 		return false
 	}
 	waiting := r.readers.waitingFor(topic, v.QueueID(), v.QueueOffset())
@@ -141,7 +142,7 @@ func (r *Rescue) Record(v *message.View, selected bool) bool {
 
 // staysLocal reports whether a message is a downlink's or the notice of a dead letter.
 func staysLocal(properties []byte) bool {
-	_, downlink := message.Property(properties, lanes.PropertyFrom)
+	_, downlink := message.Property(properties, origin.PropertyFrom)
 	_, notice := message.Property(properties, deadletters.PropertyNotice)
 	return downlink || notice
 }

@@ -1,4 +1,4 @@
-// Package origin names the edge at which a message entered Sluice.
+// Package origin names the edge at which a message entered Sluice, and the upstream from which it came down.
 //
 // Each hop replaces cargo.PropertyEdge with the id of its sender, on which deduplication, audits and authentication
 // rely. A sidecar that receives another's message therefore copies the first such id into Property, which all
@@ -12,6 +12,10 @@ import (
 
 // Property is the id of the first edge of a relayed message.
 const Property = "SLUICE_ORIGIN"
+
+// PropertyFrom names the upstream from which a downlink has fetched a message. No producer can set it, and the message
+// is not sent back there.
+const PropertyFrom = "SLUICE_FROM"
 
 // maxProperties leaves space for the properties that a store and later hops add.
 const maxProperties = message.MaxPropertiesLen - 1024

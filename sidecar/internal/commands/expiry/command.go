@@ -10,13 +10,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/text/timespan"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
 // Properties of a command.
 const (
-	PropertyFrom    = "SLUICE_FROM"    // the upstream; no producer can set it
 	PropertyTTL     = "SLUICE_TTL"     // what was left of the time to live when it was fetched
 	PropertyFetched = "SLUICE_FETCHED" // that moment; see stamp
 )
@@ -33,14 +33,14 @@ type Command struct {
 // Of describes a record with its own time to live. It returns the zero value, without an allocation, unless that is a command
 // or a retry of one. A consumer group's dead letters stay readable.
 func Of[T string | []byte](topic T, logOffset int64, properties []byte) Command {
-	if !bytes.Contains(properties, []byte(PropertyFrom)) {
+	if !bytes.Contains(properties, []byte(origin.PropertyFrom)) {
 		return Command{}
 	}
 	value := func(name string) string {
 		text, _ := message.Property(properties, name)
 		return string(text)
 	}
-	c := Command{Upstream: value(PropertyFrom), Topic: string(topic), LogOffset: logOffset, Fetched: value(PropertyFetched)}
+	c := Command{Upstream: value(origin.PropertyFrom), Topic: string(topic), LogOffset: logOffset, Fetched: value(PropertyFetched)}
 	if strings.HasPrefix(c.Topic, message.RetryPrefix) {
 		c.Topic = value(message.PropertyRetryTopic)
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -55,7 +56,7 @@ func TestShortestTimeToLiveCounts(t *testing.T) {
 		{"u", "core", "2h", 2 * time.Hour}, {"u", "core", "", 0}, {"%RETRY%g", "core", "", time.Hour}, {"%DLQ%g", "core", "1m", 0},
 	} {
 		var m message.Message
-		m.SetProperty(PropertyFrom, c.from)
+		m.SetProperty(origin.PropertyFrom, c.from)
 		m.SetProperty(PropertyTTL, c.ttl)
 		m.SetProperty(message.PropertyRetryTopic, "t")
 		got := j.WithStream(Of(c.topic, 0, m.Properties)).TTL
