@@ -156,7 +156,7 @@ func (s State) Refused(r Refusal, f Facts) (State, Action) {
 	age := f.Now.Sub(s.since)
 	careful := s.careful(f, age)
 	early := s.attempts < minAttempts || (!precedent && (careful || age < repeatFor))
-	if careful && flaky && s.run == 0 { // the server has turned out flaky since the probe began, so the witness may have been luck
+	if careful && flaky && s.run == 0 { // a witness from before the server turned out flaky may have been luck
 		s.witness = mark{}
 	}
 	// A request that never fits a quota gets the same response as one that must wait, and shows only when waiting helps no other.
