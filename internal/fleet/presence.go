@@ -33,9 +33,12 @@ type KeepAlive struct {
 // KeepSession is KeepAlive for a request on the connection whose context is session. The session counts also for an
 // edge that is not listed, because it begins before the first report.
 func (t *Table) KeepSession(session context.Context, k KeepAlive, from Peer) {
-	t.KeepAlive(k.Edge, from)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if session.Err() != nil && !k.Stopping { // the close has overtaken it, so it must not take back an earlier notice
+		return
+	}
+	t.keepAliveLocked(k.Edge, from)
 	if cargo.CheckEdge(k.Edge) != nil || !t.owns(from, k.Edge) {
 		return
 	}

@@ -56,6 +56,26 @@ func TestAClosedSessionShowsAfterTheGraceAndThenBecomesQuiet(t *testing.T) {
 	})
 }
 
+func TestKeepAliveThatIsHandledAfterItsSessionEndedCountsOnlyAsANotice(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		table := Open(options(t.TempDir()))
+		for id, stopping := range map[string]struct{ inTime, late bool }{
+			"killed": {}, "late": {late: true}, "serviced": {inTime: true},
+		} {
+			session, cancel := context.WithCancel(t.Context())
+			mustReport(t, table, Report{Edge: id, Figures: Figures{Interval: IdleInterval}}, site)
+			table.KeepSession(session, KeepAlive{Edge: id, Stopping: stopping.inTime}, site)
+			cancel()
+			for _, notice := range []bool{stopping.late, false} {
+				synctest.Wait()
+				table.KeepSession(session, KeepAlive{Edge: id, Stopping: notice}, site)
+			}
+		}
+		time.Sleep(reconnectGrace)
+		wantStates(t, table, "killed:disconnected late:stopped serviced:stopped")
+	})
+}
+
 func TestARestartKeepsAbsencesAndWaitsForTheOtherEdges(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()

@@ -118,6 +118,10 @@ func (t *Table) touch(id string, from Peer) *entry {
 func (t *Table) KeepAlive(id string, from Peer) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.keepAliveLocked(id, from)
+}
+
+func (t *Table) keepAliveLocked(id string, from Peer) {
 	if e := t.entries[id]; e != nil && t.owns(from, id) {
 		e.touch(time.Since(t.opened))
 		e.address = cmp.Or(e.address, from.Addr.Unmap())
