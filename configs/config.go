@@ -79,6 +79,7 @@ const (
 	KindMQTT     = "mqtt"
 	KindHTTP     = "http"
 	KindPostgres = "postgres"
+	KindFile     = "file"
 )
 
 // Log says what is logged, on stderr.
