@@ -405,10 +405,10 @@ type HTTPDoor struct {
 // only; setting one on an upstream of another kind is an error.
 type Upstream struct {
 	// Protocol of the upstream. It is needed only where it does not follow from the other keys; see docs/reference/configuration.md#upstreams.
-	Kind string `koanf:"kind" oneof:"rocketmq,nats,kafka,mqtt,http,postgres"`
+	Kind string `koanf:"kind" oneof:"rocketmq,nats,kafka,mqtt,http,postgres,file"`
 
 	// URLs of the servers or, for kind `rocketmq`, of gateways, as a list or separated by commas. Kind `http` takes one, which
-	// is a template. Kind `postgres` takes one, in libpq's format, which may list a primary and its standbys.
+	// is a template. Kind `postgres` takes one, in libpq's format, which may list a primary and its standbys. Kind `file` takes `file:///DIR`.
 	URL string `koanf:"url" join:","`
 	// A NATS server's authentication token, a bearer token for HTTP or Kafka or, for kind `rocketmq`, a token of `sluice edge token` to join
 	// with at the first start. An edge that has joined no longer needs it.

@@ -28,6 +28,7 @@ var upstreamKinds = map[string]upstreamKind{
 	KindMQTT:     {schemes: []string{"mqtt", "mqtts"}, check: (*checker).mqttUpstream, downlink: (*checker).mqttDownlink},
 	KindHTTP:     {schemes: []string{"http", "https"}, check: (*checker).httpUpstream},
 	KindPostgres: {schemes: []string{"postgres", "postgresql"}, check: (*checker).postgres},
+	KindFile:     {schemes: []string{"file"}, check: (*checker).directory},
 }
 
 // kindNames lists the kinds that match, as "a, b or c".
@@ -39,7 +40,7 @@ func kindNames(match func(upstreamKind) bool) string {
 
 func (k *checker) upstream(key string, u Upstream) {
 	if u.Kind == "" {
-		k.failf(key+".kind", "must be given: %s; only a url that begins with sluice://, nats://, kafka://, postgres://, mqtt(s):// or http(s):// implies it",
+		k.failf(key+".kind", "must be given: %s; only a url that begins with sluice://, nats://, kafka://, postgres://, file://, mqtt(s):// or http(s):// implies it",
 			kindNames(func(upstreamKind) bool { return true }))
 		return
 	}

@@ -24,7 +24,7 @@ var notices = []string{
 	// Of a process.
 	"backlog-paced", "broker-away", "ca-left-out", "command-unclaimed", "database-encoding", "deduplication-window-short", "downlink-repeats", "file-order-guessed",
 	"group-dead-letters", "input-limit-reached", "mqtt-commands-at-risk", "mqtt-downgraded", "mqtt-retained-refused",
-	"secret-padded", "small-batches", "standby", "token-unused", "unread-kept", "upstream-at-least-once", "upstream-quota",
+	"secret-padded", "small-batches", "standby", "token-unused", "unread-kept", "upload-abandoned", "upstream-at-least-once", "upstream-quota",
 	// In the list of edges.
 	"budget-low", "config-behind", "never-reported", "rate-limited", "revoked", "rolled-back", "stopped",
 }

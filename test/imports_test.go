@@ -79,6 +79,7 @@ var neighbours = map[string][]string{
 	"upstream/rocketmq":                   {"internal/fleet", "upstream/fetch", "upstream/forward"},
 	"upstream/jetstream":                  {"upstream/fetch", "upstream/forward"},
 	"upstream/kafka":                      {"upstream/forward"},
+	"upstream/file":                       {"upstream/forward"},
 	"upstream/postgres":                   {"upstream/forward"},
 	"upstream/mqtt":                       {"broker/statefile", "upstream/fetch", "upstream/forward"},
 	"upstream/http":                       {"upstream/forward"},

@@ -130,14 +130,23 @@ func (osFS) Lock(name string) (Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := lockFile(f); err != nil {
-		_ = f.Close()
-		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
-			err = ErrLocked
-		}
-		return nil, fmt.Errorf("lock %s: %w", name, err)
+	if err := takeLock(f, name); err != nil {
+		return nil, err
 	}
 	return holdLock(f), nil
+}
+
+// takeLock locks an open file, and closes it if that fails.
+func takeLock(f *os.File, name string) error {
+	err := lockFile(f)
+	if err == nil {
+		return nil
+	}
+	_ = f.Close()
+	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
+		err = ErrLocked
+	}
+	return fmt.Errorf("lock %s: %w", name, err)
 }
 
 func (l *osLock) Text() (string, error) {

@@ -36,7 +36,7 @@ type routedCluster interface {
 
 // A record is a message that an upstream has stored.
 type record struct {
-	topic     string
+	topic     string // empty if the kind has bodiesOnly
 	partition string // has a total order: a broker's queue, or a stream
 	stored    time.Time
 	body      []byte
@@ -60,6 +60,8 @@ type kind struct {
 	acknowledgesUnflushed bool
 	// hidesLoss is set if the protocol cannot show that a server has lost what it acknowledged.
 	hidesLoss bool
+	// bodiesOnly is set if the upstream keeps no topics, and gets no gap records.
+	bodiesOnly bool
 	// closesAtOversized is set if the server has no response for an oversized message.
 	closesAtOversized bool
 	// unordered gives the streams the order none. relayed has the routes make pushes to Loki of all messages.
@@ -77,6 +79,7 @@ var kinds = []kind{
 	{name: "kafka-switching", start: startKafka(kafkaSwitching), readFrame: readRocketMQFrame, modelOnly: true},
 	{name: "kafka-plain", start: startKafka(kafkaPlain), readFrame: readRocketMQFrame},
 	{name: "postgres", start: startPostgres, readFrame: readChunk, deduplicates: true, keepsOrder: true},
+	{name: "directory", start: startDirectory, readFrame: readChunk, deduplicates: true, keepsOrder: true, bodiesOnly: true},
 	{name: "apache", start: startApache, readFrame: readRocketMQFrame, acknowledgesUnflushed: true},
 	{name: "mqtt5", start: startMQTT("auto"), readFrame: readMQTTFrame, hidesLoss: true},
 	{name: "mqtt311", start: startMQTT("3.1.1"), readFrame: readMQTTFrame, hidesLoss: true, closesAtOversized: true},

@@ -50,7 +50,7 @@ func (h *host) start() {
 	}
 	loader := h.loader
 	loader.Set = append([]string{"data=" + h.dir}, loader.Set...)
-	n, err := nodetest.Open(nodetest.ProcessOptions{Loader: loader, Network: h.plug, FS: h.disk, Log: h.plug})
+	n, err := nodetest.Open(nodetest.ProcessOptions{Loader: loader, Network: h.plug, FS: h.disk, DirectoryFS: h.plug.openDirectory, Log: h.plug})
 	if err != nil {
 		h.t.Fatalf("cannot start %s: %v", h.name, err)
 	}

@@ -139,7 +139,7 @@ func (h *history) arrivals(v *verdict) map[*sent][]arrival {
 	arrivals := map[*sent][]arrival{}
 	for i, r := range h.stored {
 		n, err := strconv.Atoi(string(bytes.TrimSpace(r.body)))
-		if err != nil || n < 0 || n >= len(h.sent) || h.sent[n].topic != r.topic || h.sent[n].body() != string(r.body) {
+		if err != nil || n < 0 || n >= len(h.sent) || r.topic != "" && h.sent[n].topic != r.topic || h.sent[n].body() != string(r.body) {
 			v.addf("never sent", "%.40q in %s of %s", r.body, r.topic, r.partition)
 			continue
 		}

@@ -151,7 +151,7 @@ func runModel(t *testing.T, k kind, seed uint64) {
 }
 
 func newModel(t *testing.T, k kind, rng *rand.Rand) *model {
-	m := &model{t: t, kind: k, network: memnet.New(), sendsOversized: rng.IntN(3) > 0}
+	m := &model{t: t, kind: k, network: memnet.New(), sendsOversized: rng.IntN(3) > 0, mayFilterGaps: k.bodiesOnly}
 	m.history = history{ranges: map[forward.Range]bool{}, mayDuplicate: !k.deduplicates, mayReorder: !k.keepsOrder, unordered: k.unordered}
 	m.clusters = []cluster{m.startCluster("east", linkHost, rng), m.startCluster("west", linkHost, rng)}
 	m.sendsBad = k.refusals != nil && rng.IntN(4) > 0

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"maps"
 	"math"
+	"slices"
 	"sync"
 )
 
@@ -31,6 +33,13 @@ func (l *Ledger) HasUsed(store string) bool {
 	l.table.mu.Lock()
 	defer l.table.mu.Unlock()
 	return store != "" && l.section.stores[store]
+}
+
+// Stores returns all for which HasUsed is true, sorted.
+func (l *Ledger) Stores() []string {
+	l.table.mu.Lock()
+	defer l.table.mu.Unlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(l.section.stores)), func(store string) bool { return store == "" })
 }
 
 // guestLedgers are those of other upstreams with which a Core has delivered messages.

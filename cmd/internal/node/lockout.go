@@ -63,7 +63,11 @@ func (h *loginHistory) updateLocked(since time.Time, c *configs.Config) election
 // lockedOutSince returns since when one of the upstreams keeps rejecting logins, or the zero time.
 func lockedOutSince(s *sidecar.Sidecar) time.Time {
 	for _, u := range s.Settings().Upstreams {
-		if first, last := u.Sender.Features().Link.Rejections(); last.Sub(first) >= lockoutAfter {
+		link := u.Sender.Features().Link
+		if link == nil { // a directory has no login
+			continue
+		}
+		if first, last := link.Rejections(); last.Sub(first) >= lockoutAfter {
 			return first
 		}
 	}

@@ -59,6 +59,8 @@ type Options struct {
 	Network sockets.Network
 	// FS, if not nil, holds the stores of the broker and the sidecar, so that tests can cut the power.
 	FS segment.FS
+	// DirectoryFS, if not nil, returns the file system of an upstream's directory for each use, for the same purpose.
+	DirectoryFS func(dir string) (segment.FS, error)
 }
 
 // A ConfigError means that the configuration could not be loaded, so nothing was opened.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/configs"
+	"github.com/sluicemq/sluice/upstream/file"
 	"github.com/sluicemq/sluice/upstream/forward"
 	httpdriver "github.com/sluicemq/sluice/upstream/http"
 	"github.com/sluicemq/sluice/upstream/jetstream"
@@ -27,6 +28,7 @@ var senderConstructors = map[string]func(*Node, senderConfig) (forward.Sender, e
 	configs.KindMQTT:     (*Node).newMQTT,
 	configs.KindHTTP:     (*Node).newHTTP,
 	configs.KindPostgres: (*Node).newPostgres,
+	configs.KindFile:     (*Node).newFile,
 }
 
 // A senderConfig is what the sender of one upstream is built from.
@@ -138,4 +140,12 @@ func (n *Node) newPostgres(u senderConfig) (forward.Sender, error) {
 		URL: u.URL, TLS: u.tlsConfig, User: u.User, Password: u.Password, Table: u.Table, Statement: u.Statement,
 		Timeout: time.Duration(u.Timeout), Network: n.options.Network, Logger: u.log,
 	})
+}
+
+func (n *Node) newFile(u senderConfig) (forward.Sender, error) {
+	dir, err := u.Directory()
+	if err != nil {
+		return nil, err
+	}
+	return file.New(file.Options{Dir: dir, FS: n.options.DirectoryFS, Timeout: time.Duration(u.Timeout), Logger: u.log}), nil
 }
