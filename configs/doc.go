@@ -34,7 +34,7 @@
 //
 // An upstream needs no `kind` if one of these rules gives it. The first that applies decides.
 //
-//  1. The `url` begins with `nats://`, `kafka://`, `postgres://`, `postgresql://`, `mqtt://`, `mqtts://`, `http://` or `https://`. A Sluice core, `sluice://`,
+//  1. The `url` begins with `nats://`, `kafka://`, `postgres://`, `postgresql://`, `file://`, `mqtt://`, `mqtts://`, `http://` or `https://`. A Sluice core, `sluice://`,
 //     is of kind `rocketmq`.
 //  2. The upstream has a key that only one kind has, such as `namesrv` or `stream`.
 //  3. It has no `url`, as with only a `token`. It is then of kind `rocketmq`.

@@ -68,7 +68,7 @@ func cause(err error) error {
 		return e.Err
 	}
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return e.Err
+		return cause(e.Err)
 	}
 	return err
 }

@@ -42,13 +42,14 @@ func (dir *directory) publishLocked(ctx context.Context, files []completeFile) e
 			changed = append(changed, filepath.Dir(marker))
 		}
 		target := filepath.Join(dir.o.Dir, f.Origin)
-		if err := dir.fs.MkdirAll(target); err != nil {
-			return fmt.Errorf("cannot create the directory %s: %w", target, cause(err))
+		err := dir.fs.MkdirAll(target)
+		if err == nil {
+			err = dir.rename(ctx, &f)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot put a file into %s: %w", target, cause(err))
 		}
 		changed = append(changed, target)
-		if err := dir.rename(ctx, &f); err != nil {
-			return err
-		}
 	}
 	return dir.syncDirs(changed...)
 }
