@@ -135,12 +135,13 @@ func (r *request) stage(spooled *message.Message) error {
 		return err
 	}
 	from := cmp.Or(string(origin.Of(spooled.Properties)), r.d.Ledger().Edge())
-	if piece, ok := filepiece.Parse(m.Properties); ok {
-		return r.stagePiece(newUpload(from, piece), m.Body)
+	id, _ := message.Property(m.Properties, message.PropertyUniqueKey)
+	piece, isPiece := filepiece.Parse(m.Properties)
+	if isPiece {
+		return r.stagePiece(newUpload(from, string(id), piece), m.Body)
 	}
 
 	// With the ticket in its name, a sender that is fenced cannot write to a file that is about to be published.
-	id, _ := message.Property(m.Properties, message.PropertyUniqueKey)
 	whole := completeFile{
 		Staged: digestOf(strconv.FormatInt(r.transfer.State.Ticket, 10), strconv.FormatInt(m.QueueOffset, 10)),
 		Origin: element(from),

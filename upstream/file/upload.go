@@ -31,22 +31,22 @@ const (
 // An upload is a piece with the names of its upload's state.
 type upload struct {
 	filepiece.Piece
-	origin string // an element of a path
-	key    string // unique
-	staged string // the key, and then the origin and name for the report of an abandoned upload
+	messageID string
+	origin    string // an element of a path
+	key       string // unique
+	staged    string // the key, and then the origin and name for the report of an abandoned upload
 }
 
-func newUpload(origin string, p filepiece.Piece) *upload {
-	u := &upload{Piece: p, origin: element(origin), key: digestOf(origin, p.Upload, p.Name)}
+func newUpload(origin, messageID string, p filepiece.Piece) *upload {
+	u := &upload{Piece: p, messageID: messageID, origin: element(origin), key: digestOf(origin, p.Upload, p.Name)}
 	u.staged = u.key + "-" + escape(origin+"/"+p.Name)
 	return u
 }
 
 // A breakage is the content of the marker of a broken upload.
 type breakage struct {
-	Offset int64  `json:"offset"` // of the rejected piece
-	Closes bool   `json:"closes"`
-	Reason string `json:"reason"`
+	Rejected string `json:"rejected"` // the id of the piece that has shown it
+	Reason   string `json:"reason"`
 }
 
 // marker returns the path of an upload's marker. The 256 subdirectories keep each listing short.
@@ -94,7 +94,7 @@ func (r *request) checkClosed(u *upload) (closed bool, err error) {
 	if err := r.discard(u.staged); err != nil { // a power cut can bring it back
 		return true, err
 	}
-	if b.Offset == u.Offset && b.Closes == u.Closes() {
+	if b.Rejected == u.messageID {
 		return true, &forward.RejectedError{Reason: b.Reason}
 	}
 	return true, nil
@@ -161,7 +161,7 @@ func (r *request) breakUpload(u *upload, fault string) error {
 	}
 
 	name := redact.Quote(u.origin + "/" + element(u.Name))
-	b := breakage{Offset: u.Offset, Closes: u.Closes(), Reason: fmt.Sprintf("the file %s is not stored, because %s; send it again", name, fault)}
+	b := breakage{Rejected: u.messageID, Reason: fmt.Sprintf("the file %s is not stored, because %s; send it again", name, fault)}
 	path := r.dir.marker(u.key, brokenSuffix)
 	text, err := encode(b)
 	if err == nil {

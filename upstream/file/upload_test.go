@@ -50,7 +50,7 @@ func TestBrokenUploadIsReportedOnceAndRemoved(t *testing.T) {
 		"from 2000 to 4000 are missing": slices.Concat(ms[:2], ms[4:]),
 		"from 8000 to 9000 are missing": slices.Concat(ms[:8], ms[9:]),
 		"does not match":                changed,
-		"the client has left":           append(ms[:4:4], aborted("site-1", "u", "cam.jpg", 4000)),
+		"the client has left":           append(ms[:4:4], aborted("site-1", "u", "cam.jpg", 4000), aborted("site-1", "u", "cam.jpg", 4000)),
 		"name is not valid":             pieces("site-1", "u", "../cam.jpg", picture),
 	} {
 		t.Run(reason, func(t *testing.T) {
