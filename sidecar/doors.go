@@ -144,7 +144,7 @@ func (s *Sidecar) openHTTP(o Options) {
 	options := httpOptions(&o, s.ingest, s.monitor, s.listeners.http)
 	options.Served, options.ReadWithoutGroup = s.commands.Served, s.waiting.Read
 	s.sessions = s.newSessions(&o)
-	options.Sessions = s.sessions
+	options.Sessions, options.Uploads = s.sessions, s.uploads
 	s.http = web.New(options)
 	others, own := s.unregister, o.Health.Add(healthRole, s.http)
 	s.unregister = func() { own(); others() }

@@ -27,6 +27,7 @@ import (
 	"github.com/sluicemq/sluice/sidecar/internal/commands/expiry"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/tracking"
 	"github.com/sluicemq/sluice/sidecar/internal/commands/waiting"
+	"github.com/sluicemq/sluice/sidecar/internal/uploads"
 	"github.com/sluicemq/sluice/sidecar/mqtt"
 	"github.com/sluicemq/sluice/sidecar/status"
 	"github.com/sluicemq/sluice/sidecar/syslog"
@@ -105,6 +106,8 @@ type Sidecar struct {
 	oneWay oneWayDrops
 	ingest *ingest.Path
 	http   *web.Door
+
+	uploads *uploads.Table
 
 	listeners listeners
 	devices   devices
@@ -217,6 +220,10 @@ func New(o Options, sp *spool.Spool) (_ *Sidecar, err error) {
 	if err := s.openDevices(o, sp); err != nil {
 		return nil, err
 	}
+	err = s.openUploads(o)
+	if err != nil {
+		return nil, err
+	}
 	s.openStatus(o)
 	s.openHTTP(o)
 	return s, nil
@@ -252,6 +259,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	group.Go(func() error { s.commands.Run(ctx); return nil })
 	group.Go(func() error { s.waiting.Run(ctx); return nil })
 	group.Go(func() error { s.unclaimed.run(ctx); return nil })
+	group.Go(func() error { s.uploads.Run(ctx); return nil })
 	err := group.Wait()
 	s.commands.Close()
 	s.waiting.Close()

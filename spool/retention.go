@@ -89,6 +89,12 @@ func (s *Spool) Age(logOffset int64) time.Duration { return s.retention.Age(logO
 // Capacity returns about how many bytes of records the store can hold, or 0 if that is unknown. It does not wait for the disk.
 func (s *Spool) Capacity() int64 { return s.retention.Outlook().Bytes }
 
+// Outlook returns Capacity, and how many bytes of records that assumes to fit into one byte of the store.
+func (s *Spool) Outlook() (capacity int64, ratio float64) {
+	outlook := s.retention.Outlook()
+	return outlook.Bytes, outlook.Ratio
+}
+
 // StoredBytes returns the bytes of the store's records, before any compression.
 func (s *Spool) StoredBytes() int64 {
 	stored := s.log.RecordBytes(0, s.log.End())

@@ -19,6 +19,8 @@ type Settings struct {
 	Upstreams   map[string]lanes.Upstream
 	Streams     streams.Settings // a broker has none
 	DeadLetters deadletters.Settings
+	// TakeFiles names the upstreams whose configuration shows that they are Sluice hosts or directories.
+	TakeFiles []string
 }
 
 func (s Settings) lanes() lanes.Settings {

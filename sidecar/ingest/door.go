@@ -127,7 +127,7 @@ func (t *draft) fill(messages []Message, keyField bodyfield.Path, now int64) err
 			born, marker = cmp.Or(m.Received, now), message.BornAtInput
 		}
 		t.scratch = m.encode(t.scratch)
-		if keyField != "" {
+		if keyField != "" && !m.Opaque {
 			t.scratch = m.withKeyFrom(keyField, t.scratch)
 		}
 		t.properties = append(t.properties, t.scratch...)
@@ -172,10 +172,25 @@ func (d *Door) count(messages, bytes int64) {
 	d.bytes.Add(bytes)
 }
 
-// limit checks messages against the rates.
-func (d *Door) limit(r *rules, c *Client, messages, bytes int64) error {
+// limitsOf returns the rates that apply to a client.
+func (r *rules) limitsOf(c *Client) Limits {
 	l, own := r.Limits, r.Users[c.User].Rate
 	l.Client = Rate{cmp.Or(own.Messages, l.Client.Messages), cmp.Or(own.Bytes, l.Client.Bytes)}
+	return l
+}
+
+// Interval returns the time that a client's message of so many bytes takes at the lowest of its rates, or 0 without any.
+func (d *Door) Interval(c Client, bytes int) time.Duration {
+	l := d.rules.Load().limitsOf(&c)
+	var door, client bucket
+	door.charge(0, l.Door, 1, int64(bytes))
+	client.charge(0, l.Client, 1, int64(bytes))
+	return max(door.fullAt(), client.fullAt())
+}
+
+// limit checks messages against the rates.
+func (d *Door) limit(r *rules, c *Client, messages, bytes int64) error {
+	l := r.limitsOf(c)
 	if l != (Limits{}) {
 		if wait := r.meter.take(d.identify(r, c), l, messages, bytes); wait > 0 {
 			d.limited.Add(messages)

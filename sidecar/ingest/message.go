@@ -31,6 +31,8 @@ type Message struct {
 	Encoded []byte
 	// Local keeps the message from being forwarded.
 	Local bool
+	// Opaque keeps a stream from taking the ordering key from a field of the body.
+	Opaque bool
 
 	Flag          int32
 	SysFlag       message.SysFlag // says how Body is compressed; other bits are dropped

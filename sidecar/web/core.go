@@ -11,7 +11,7 @@ import (
 
 // This file has what differs at a core; see Options.Core.
 
-var sidecarSubtree = regexp.MustCompile(`^/v1/topics/[^/]+/(relay|replies)(/|$)`)
+var sidecarSubtree = regexp.MustCompile(`^/v1/topics/[^/]+/(relay|replies|files)(/|$)`)
 
 func (d *Door) serveAtCore(w http.ResponseWriter, r *http.Request) {
 	switch {

@@ -25,6 +25,7 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/sidecar/internal/uploads"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream/http/httpforward"
 )
@@ -46,10 +47,12 @@ const (
 type Options struct {
 	Path *ingest.Path
 	// Core, if not nil, makes the door a core's. It reads from Core instead of Path, serves neither the relay nor
-	// replies nor sidecars that forward, and accepts passwords from other hosts only over TLS.
+	// replies, files or sidecars that forward, and accepts passwords from other hosts only over TLS.
 	Core Topics
 	// Sessions reach the brokers for the work queue, and at a core for commands. Nil: these are not served.
 	Sessions *session.Pool
+	// Uploads stores files. It is required unless Core or Unavailable is set.
+	Uploads *uploads.Table
 
 	Listeners []net.Listener // Run closes them
 	TLS       *tls.Config    // of those that are TCP; nil: plain HTTP
@@ -133,6 +136,7 @@ func New(o Options) *Door {
 		d.mountRelay()
 		d.handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
 		d.handle("POST /v1/topics/{topic}/replies/{token}", d.aboutTopic(d.postReply))
+		d.handle("PUT /v1/topics/{topic}/files/{name...}", d.aboutTopic(d.putFile))
 	} else if o.Sessions != nil {
 		d.mountCommands()
 	}

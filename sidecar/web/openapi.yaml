@@ -215,6 +215,29 @@ paths:
         "204": {description: The sender of the command has the reply.}
         "410": {$ref: "#/components/responses/Error", description: The sender has left.}
         default: {$ref: "#/components/responses/Error"}
+  /v1/topics/{topic}/files/{name}:
+    parameters:
+      - $ref: "#/components/parameters/topic"
+      - {name: name, in: path, required: true, schema: {type: string}, description: "Up to 255 bytes of UTF-8, without a leading dot, slashes, backslashes or control characters."}
+    put:
+      operationId: upload
+      tags: [edge]
+      summary: Store a file, which travels as small messages
+      description: >-
+        The body is the file, with `Content-Length` or in chunks. `Content-Encoding`, `Content-Range` and forms are rejected. The topic must go
+        only to Sluice hosts and directories, and neither its stream nor its routes may drop, change or reorder messages.
+        If the upload fails after pieces were stored, the receiver is told to discard them.
+      parameters:
+        - name: sha256
+          in: query
+          schema: {type: string, pattern: "^[0-9a-fA-F]{64}$"}
+          description: The digest that the body must have. With it, a repeat stores nothing while the same file still waits in the spool.
+      requestBody: {content: {"*/*": {}}}
+      responses:
+        "200": {description: The same file still waits in the spool., content: {application/json: {schema: {$ref: "#/components/schemas/FileReceipt"}}}}
+        "201": {description: The whole file is on disk., content: {application/json: {schema: {$ref: "#/components/schemas/FileReceipt"}}}}
+        "413": {$ref: "#/components/responses/Error", description: The uploads in progress would take more than half of the free space of the spool or the stream.}
+        default: {$ref: "#/components/responses/Error"}
   /v1/topics/{topic}/relay/{path}:
     parameters:
       - $ref: "#/components/parameters/topic"
@@ -371,6 +394,14 @@ components:
         count: {type: integer}
         level: {$ref: "#/components/schemas/Level"}
         warning: {$ref: "#/components/schemas/Warning"}
+    FileReceipt:
+      type: object
+      required: [name, size, sha256, repeated]
+      properties:
+        name: {type: string}
+        size: {type: integer, description: In bytes.}
+        sha256: {type: string}
+        repeated: {type: boolean, description: "Nothing was stored, because the same file still waits in the spool."}
     Message:
       type: object
       required: [id, queue, offset, stored]

@@ -31,7 +31,7 @@ func TestOpenAPIFileHasTheRoutesOfBothPorts(t *testing.T) {
 			for path, item := range document.Paths.Map() {
 				for method, operation := range item.Operations() {
 					if !slices.Contains(operation.Tags, foreignTag) {
-						described = append(described, method+" "+strings.Replace(path, "{path}", "{path...}", 1))
+						described = append(described, method+" "+strings.NewReplacer("{path}", "{path...}", "{name}", "{name...}").Replace(path))
 					}
 				}
 			}

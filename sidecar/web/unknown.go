@@ -10,7 +10,7 @@ const basicForms = "send with POST /v1/topics/TOPIC/messages, and consume with G
 
 var (
 	topicWithSlash = regexp.MustCompile(`^/v1/topics/[^/]+/.+/(messages|events)/?$`)
-	topicSubtree   = regexp.MustCompile(`^/v1/topics/[^/]+/(relay|groups)(/|$)`)
+	topicSubtree   = regexp.MustCompile(`^/v1/topics/[^/]+/(relay|groups|files)(/|$)`)
 )
 
 // rightForm returns the form that the sender of a request with an unknown path or method probably needs.
@@ -18,6 +18,8 @@ func rightForm(r *http.Request) string {
 	switch subtree := topicSubtree.FindStringSubmatch(r.URL.Path); {
 	case subtree != nil && subtree[1] == "relay":
 		return "the relay stores requests for later, so it cannot respond to a query"
+	case subtree != nil && subtree[1] == "files":
+		return "upload a file with PUT /v1/topics/TOPIC/files/NAME, as curl -T does"
 	case subtree != nil:
 		return "below /v1/topics/TOPIC/groups/GROUP, POST to /receive, /ack/HANDLE, /extend/HANDLE or /return/HANDLE; " +
 			"or consume with GET /v1/topics/TOPIC/events?group=GROUP, and commit with POST /v1/topics/TOPIC/groups/GROUP/position"

@@ -68,6 +68,13 @@ func (s *Store) holdBlocked(ctx context.Context, upstream string, m *message.Mes
 	return blocked, s.takeLocked(ctx, upstream, m, key, waiting, func(*header) {})
 }
 
+// NextID returns the ID that the next letter will get. It waits while one is being written.
+func (s *Store) NextID() int64 {
+	s.disk.Lock()
+	defer s.disk.Unlock()
+	return s.ledger.NextID
+}
+
 // Blocked is the number of ordering keys of a topic that wait for an operator.
 func (s *Store) Blocked(upstream, topic string) (keys int) {
 	s.mu.RLock()

@@ -62,6 +62,9 @@ type Features struct {
 	Verify func(ctx context.Context, topic string) error
 	// VerifyOnlyConnects says that Verify succeeds without a response, because the server would store any request.
 	VerifyOnlyConnects bool
+	// VerifySluice returns nil if a topic goes to Sluice hosts with cursors, and ErrNoCursor if it does not. It answers
+	// from the Ledger if it can. It is nil for a kind whose servers never are Sluice hosts.
+	VerifySluice func(ctx context.Context, topic string) error
 	// AskTime lets the upstream tell its time to the Link. It is nil unless a server of the kind can do so without
 	// getting a message. It fails only where a batch for the topic would fail too.
 	AskTime func(ctx context.Context, topic string) error

@@ -81,3 +81,18 @@ func (d *Driver) claimCursor(ctx context.Context, n *forward.Note) (forward.Curs
 	}
 	return c, err
 }
+
+// verifySluice is forward.Features.VerifySluice.
+func (d *Driver) verifySluice(ctx context.Context, _ string) error {
+	if !d.mayKeepCursors() {
+		return forward.ErrNoCursor
+	}
+	if d.Ledger().OnlyUsedCursors(d.cluster()) {
+		return nil
+	}
+	_, err := d.openCursor(ctx, "probe")
+	if errors.Is(err, errNoCursors) {
+		return forward.ErrNoCursor
+	}
+	return err
+}

@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,6 +51,24 @@ func (s *Driver) Verify(ctx context.Context, topic string) error {
 	}
 	r.verified = err == nil
 	return err
+}
+
+// verifySluice is forward.Features.VerifySluice. It asks each master for a cursor that no source uses.
+func (s *Driver) verifySluice(ctx context.Context, topic string) error {
+	if s.Ledger().OnlyUsedCursors(s.cluster) {
+		return nil
+	}
+	masters, err := s.findMasters(ctx, topic)
+	if len(masters) == 0 {
+		return cmp.Or(err, errHidden)
+	}
+	for _, addr := range masters {
+		_, err = s.conn(addr).openCursor(ctx, &forward.Note{Epoch: "probe"}, topic, "")
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // askTime is forward.Features.AskTime. Apache's brokers respond without a time.

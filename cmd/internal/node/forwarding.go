@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
 	"github.com/sluicemq/sluice/internal/cluster/replica"
@@ -81,7 +82,13 @@ func (n *Node) changeOf(f forwarder, next *configs.Config, keep func(name string
 // routeSettings returns the options of forwarding that both roles have. Its senders have not connected yet.
 func (n *Node) routeSettings(c *configs.Config) (upstream.Settings, error) {
 	upstreams, err := n.newUpstreams(c)
-	return upstream.Settings{Lanes: c.Forwarding().Routes, Upstreams: upstreams, DeadLetters: deadLetterSettings(c)}, err
+	s := upstream.Settings{Lanes: c.Forwarding().Routes, Upstreams: upstreams, DeadLetters: deadLetterSettings(c)}
+	for name, u := range c.Forwarding().Upstreams {
+		if u.Kind == configs.KindFile || agent.IsCore(u) {
+			s.TakeFiles = append(s.TakeFiles, name)
+		}
+	}
+	return s, err
 }
 
 // changesForwarder reports whether changes, which lead to c, concern the forwarder.

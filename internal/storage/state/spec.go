@@ -113,6 +113,7 @@ var specs = []Spec{
 	{Name: "lanes/downlinks.json", Class: Replicated, Policy: Report, Effect: "downlinks may skip or repeat messages, and their gaps may not be listed", Fix: "Check 'sluice gaps' and the latest commands"},
 	{Name: "lanes/waiting.json", Class: Replicated, Policy: Report, Effect: "reports of missed commands may be missing", Fix: "Search the log for them"},
 	{Name: "lanes/unclaimed.json", Class: Replicated, Policy: Report, Effect: "deleted messages of topics without a reader may lack their gap records", Fix: "Check those topics with 'sluice topic describe'"},
+	{Name: "lanes/uploads.json", Class: Replicated, Policy: Report, Effect: "the receiver of an interrupted upload may keep its pieces, and repeated uploads may be sent again", Fix: "Send the latest files again"},
 	{Name: "lanes/commands.json", Class: Replicated, Policy: Report, Effect: "the core may show wrong states for earlier commands", Fix: "Ask their consumers before you send one again"},
 	{Name: "lanes/overlay.json", Class: Replicated, Policy: Report, Effect: "the edge may lack the configuration from its core until it connects", Fix: "Check 'sluice config show'"},
 	{Name: "lanes/timestamps.json", Class: Replicated, Policy: Report, Effect: "messages from before a step of the clock may be sent with wrong times", Fix: "Check their times at the destination"},

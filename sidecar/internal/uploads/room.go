@@ -1,0 +1,150 @@
+package uploads
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/sluicemq/sluice/internal/cluster/deletion"
+	"github.com/sluicemq/sluice/internal/observe/health"
+	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/sidecar/ingest"
+	"github.com/sluicemq/sluice/spool"
+	"github.com/sluicemq/sluice/upstream/streams"
+)
+
+// The parts of the free space that all uploads in progress may claim together. Their own pieces count as free.
+const (
+	admittedShare = 0.5
+	// lastingShare ends an admitted upload if other messages take its space, before the store drops any of them.
+	lastingShare = 0.75
+)
+
+// A TooLargeError says that a file does not fit into the spool or into its stream.
+type TooLargeError struct{ Coded *protocol.Error }
+
+func (e *TooLargeError) Error() string { return e.Coded.Remark }
+func (e *TooLargeError) Unwrap() error { return e.Coded }
+
+var errTooMany = health.OverLimit("uploads", protocol.Busy("%d uploads are in progress or not closed yet; send again later", maxOpen))
+
+// A claim is the space of an upload in progress.
+type claim struct {
+	stream   *streams.Stream
+	size     int64 // of the file, as far as it is known
+	overhead int64 // bytes of its stored records besides their data
+	unread   int64 // bytes that the spool kept only for local consumers when it began
+}
+
+// recordOverhead returns an upper bound of the bytes that the record of a piece has besides its body.
+func recordOverhead(topic string, m *ingest.Message) int64 {
+	const headerAndID = 256
+	return int64(headerAndID + len(topic) + len(m.Encoded) + len(m.OrderingKey))
+}
+
+// admit adds an upload to the table, and claims space for size bytes.
+func (t *Table) admit(u *openUpload, size int64) error {
+	u.claim = claim{stream: t.o.Router.Streams.Of(u.Topic), unread: t.unreadBytes()}
+	t.mu.Lock()
+	full := len(t.open) >= maxOpen
+	if !full {
+		t.open = append(t.open, u)
+	}
+	t.mu.Unlock()
+	if full {
+		return errTooMany
+	}
+	return t.extend(u, size)
+}
+
+// extend returns an error unless an upload may have size bytes. It raises the upload's claim to that.
+func (t *Table) extend(u *openUpload, size int64) error {
+	// What the uploads have stored is read before the free space, so that a concurrent batch cannot count as free twice.
+	t.mu.Lock()
+	share, before := lastingShare, u.claim.size
+	if size > before {
+		share, u.claim.size = admittedShare, size
+	}
+	size = u.claim.size
+	inSpool, inStream := t.usageLocked(u, nil), t.usageLocked(u, u.claim.stream)
+	t.mu.Unlock()
+
+	place, limit := "the spool", inSpool.limit(t.spoolSpace(u.claim.unread), share)
+	streamLimit := inStream.limit(t.streamSpace(u.claim.stream), share)
+	if streamLimit < limit {
+		place, limit = fmt.Sprintf("stream %s (max_bytes, max_messages)", u.claim.stream.Policy().Name), streamLimit
+	}
+	if float64(size) <= limit {
+		return nil
+	}
+	t.mu.Lock()
+	u.claim.size = before
+	t.mu.Unlock()
+	if share == lastingShare {
+		return ingest.Unavailable(fmt.Errorf("other messages have taken the space for the file in %s", place))
+	}
+	return &TooLargeError{protocol.Errorf(protocol.MessageIllegal,
+		"the file has more than the %.0f bytes that fit now: uploads may take half of the free space of %s", math.Floor(limit), place)}
+}
+
+// A usage sums up some uploads in progress, in bytes.
+type usage struct{ stored, claimedByOthers float64 }
+
+// limit returns how large one of the uploads may be.
+func (s usage) limit(free, share float64) float64 {
+	return max((free+s.stored)*share-s.claimedByOthers, 0)
+}
+
+// usageLocked sums up the uploads of a stream, or of all streams if that is nil.
+func (t *Table) usageLocked(own *openUpload, stream *streams.Stream) (sum usage) {
+	for _, u := range t.open {
+		if u.Error != "" || stream != nil && u.claim.stream != stream {
+			continue
+		}
+		sum.stored += float64(u.Offset + u.claim.overhead)
+		if u != own {
+			sum.claimedByOthers += float64(u.claim.size)
+		}
+	}
+	return sum
+}
+
+// spoolSpace returns how many more bytes the spool holds if they cannot be compressed.
+func (t *Table) spoolSpace(unread int64) float64 {
+	capacity, ratio := t.o.Spool.Outlook()
+	return float64(capacity-t.o.Router.Streams.HeldBytes()-unread) / max(ratio, 1)
+}
+
+// streamSpace returns how many more bytes of pieces the limits of a stream allow.
+func (t *Table) streamSpace(stream *streams.Stream) float64 {
+	p, free := stream.Policy(), math.Inf(1)
+	messages, bytes := t.o.Router.Streams.Held(stream)
+	if p.MaxBytes != deletion.Unlimited {
+		free = float64(p.MaxBytes - bytes)
+	}
+	if p.MaxMessages > 0 {
+		free = min(free, float64(p.MaxMessages-messages)*float64(t.pieceSize))
+	}
+	return free
+}
+
+// unreadBytes estimates what the spool keeps for local consumers beyond what its cursors hold. A full store would delete it.
+func (t *Table) unreadBytes() (sum int64) {
+	first := map[*spool.Queue]int64{}
+	for _, unread := range t.o.Unread() {
+		q := t.o.Spool.Queue(unread.Topic, unread.Queue)
+		from, known := first[q]
+		if !known || unread.From < from {
+			first[q] = unread.From
+		}
+	}
+	for q, from := range first {
+		held := q.DispatchedMax()
+		for _, cursor := range q.Cursors() {
+			held = min(held, cursor.Offset())
+		}
+		_, all, _ := t.o.Router.Streams.Backlog(q, from)
+		_, counted, _ := t.o.Router.Streams.Backlog(q, held)
+		sum += max(all-counted, 0)
+	}
+	return sum
+}
