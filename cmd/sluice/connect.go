@@ -168,12 +168,21 @@ func (r *reach) runE(f func(context.Context, *client.Client, []string) error) fu
 	}
 }
 
-func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
+// checkFlags returns a usage error if the connection flags are wrong by themselves.
+func (r *reach) checkFlags(cmd *cobra.Command) error {
 	if r.timeout <= 0 {
-		return nil, usagef("--timeout must be positive, not %s", r.timeout)
+		return usagef("--timeout must be positive, not %s", r.timeout)
 	}
 	if cmd.Flags().Changed("access-key") != cmd.Flags().Changed("secret-key-file") {
-		return nil, usagef("give --access-key and --secret-key-file together")
+		return usagef("give --access-key and --secret-key-file together")
+	}
+	return nil
+}
+
+func (r *reach) newClient(cmd *cobra.Command) (*client.Client, error) {
+	err := r.checkFlags(cmd)
+	if err != nil {
+		return nil, err
 	}
 	network, err := r.tls.network()
 	if err != nil {

@@ -22,6 +22,7 @@ type sending struct {
 	*reach
 	group, tag       string
 	orderingKey      string
+	file, http       string
 	keys, properties []string
 	quiet            bool
 	asJSON           *bool
@@ -30,7 +31,7 @@ type sending struct {
 func newSend(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send TOPIC [MESSAGE|-]",
-		Short: "Send a message, or each line of stdin as a message",
+		Short: "Send a message, each line of stdin as a message, or a file",
 		Long: `Send one message. If MESSAGE is - or missing, send each non-empty line of stdin as a message.
 For each stored message, print its ID, queue and offset. A sidecar also reports the acknowledgement level.
 The exit code is 1 if a broker stores a message but cannot confirm its flush or its replication.
@@ -39,11 +40,16 @@ Line ends and byte order marks are removed, and UTF-16 input with such a mark is
 RocketMQ does not store empty property values and splits keys at spaces; the command warns about both.
 
 A property's value is stored as typed, except that --property a=1,b=2 sets two properties. To store such a value
-in one property, put the pair in double quotes, and double those inside it: --property '"a=1,b=2"'.`,
+in one property, put the pair in double quotes, and double those inside it: --property '"a=1,b=2"'.
+
+--file uploads a file under its base name to a sidecar's HTTP input, with its SHA-256 digest. The command ends when the
+file is on the sidecar's disk, and shows its progress on a terminal. It stores nothing if the same file still waits there.
+The topic must go only to Sluice hosts or directories. --timeout then limits only the connecting, and -q prints nothing.`,
 		Example: `  sluice send orders hello
   sluice send orders --tag new --key 4711 --property shop=7 '{"total": 12}'
   seq 1000 | sluice send -n 10.0.0.11:9876 readings -
-  sluice send -n unix:/run/sluice/rocketmq.sock --ordering-key pump-7 readings 21.5`,
+  sluice send -n unix:/run/sluice/rocketmq.sock --ordering-key pump-7 readings 21.5
+  sluice send files --file cam.jpg`,
 		Args: cobra.RangeArgs(1, 2),
 	}
 	o := &sending{reach: addClientFlags(cmd, s), asJSON: addJSONFlag(cmd)}
@@ -53,9 +59,18 @@ in one property, put the pair in double quotes, and double those inside it: --pr
 	cmd.Flags().StringArrayVar(&o.keys, "key", nil, "`KEY` for 'sluice query'; repeatable")
 	cmd.Flags().Var((*propertyFlag)(&o.properties), "property", "user property `NAME=VALUE`; repeatable")
 	cmd.Flags().BoolVarP(&o.quiet, "quiet", "q", false, "print only the number of stored messages")
+	cmd.Flags().StringVar(&o.file, "file", "", "upload this `FILE` instead of sending a message")
+	cmd.Flags().StringVar(&o.http, "http", "", "`ADDR` of the sidecar's HTTP input for --file (host:port or unix:/path); default: that of the local sidecar, or "+defaultHTTPInput)
+	cmd.MarkFlagsMutuallyExclusive("http", "data", "instance")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := message.ValidateTopic(args[0]); err != nil {
 			return usageError{err}
+		}
+		if cmd.Flags().Changed("file") {
+			return o.sendFile(cmd, args)
+		}
+		if cmd.Flags().Changed("http") {
+			return usagef("--http applies only to --file; name the server of a message with -n")
 		}
 		template, err := o.message(args[0], cmd.ErrOrStderr())
 		if err != nil {

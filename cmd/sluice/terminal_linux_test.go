@@ -162,3 +162,14 @@ func TestMessagesCannotControlATerminal(t *testing.T) {
 	onTerminal(t, "n\n", append([]string{"topic", "delete", "t"}, s.flags...)...).want(t, exitFailure, "Delete topic t", "not forwarded")
 	s.run("topic", "list").want(t, exitOK, "t u")
 }
+
+func TestSendFileShowsItsProgressOnATerminal(t *testing.T) {
+	fixture.Slow(t)
+	t.Parallel()
+	data, _ := startFileSite(t)
+	picture, _ := writePicture(t)
+	got := onTerminal(t, "", "send", "files", "--timeout", "1m", "--file", picture, "--data", data)
+	if got.code != exitOK || !strings.Contains(got.out, " 50 %") || !strings.Contains(got.out, "\r"+eraseRest+"stored cam") {
+		t.Errorf("the terminal shows %q, and the exit code is %d", got.out, got.code)
+	}
+}

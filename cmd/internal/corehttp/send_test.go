@@ -135,6 +135,7 @@ func TestRejectionsNameTheirCause(t *testing.T) {
 		c.createTopic("t", 1, brokerA)
 		c.post(hostA+"/v1/topics/t/relay/api/v1/write", "x").want(http.StatusNotFound, "only a sidecar's HTTP input serves /relay/")
 		c.post(hostA+"/v1/topics/t/replies/token", "x").want(http.StatusNotFound, "/replies/")
+		c.post(hostA+"/v1/topics/t/files/a.jpg", "x").want(http.StatusNotFound, "only a sidecar's HTTP input serves /files/")
 		c.request(http.MethodOptions, hostA+messages, "", "Sluice-Edge: shop-1").want(http.StatusBadRequest, "sluice join")
 		c.request(http.MethodGet, hostA+"/metrics", "").want(http.StatusNotFound, "admin.listen")
 		if probe := c.request(http.MethodGet, hostA+"/healthz", "").want(http.StatusOK); probe.text != "" {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -26,6 +27,9 @@ type Contact struct {
 	Admin       signature.Credentials `json:"admin"`        // zero without access.admin
 	AdminError  string                `json:"admin_error"`  // why the password cannot be read
 	TLS         certs.ClusterTLS      `json:"tls"`
+
+	HTTP    string           `json:"http"`     // a sidecar's HTTP input, if the node has one
+	HTTPTLS certs.ClusterTLS `json:"http_tls"` // for connections to it
 
 	Authority  string `json:"authority"`   // absolute path of gateway.authority, if the listeners' certificates come from it
 	Public     string `json:"public"`      // the node's name server, as other hosts reach it
@@ -65,6 +69,10 @@ func (n *Node) contact(*http.Request) (_ any, err error) {
 func newContact(c *configs.Config, listeners map[ListenerName]string) Contact {
 	contact := ContactAt(listeners)
 	contact.TLS = newClusterTLS(c, listeners).WithAbsolutePaths()
+	contact.HTTP = loopbackIfWildcard(cmp.Or(listeners[SidecarHTTP], listeners[SidecarHTTPUnix]))
+	https := certs.PeerTLS{TLS: c.Sidecar.Doors.HTTP.TLS}
+	https.Required = true // with a certificate, the input accepts nothing else
+	contact.HTTPTLS = certs.ClusterTLS{Other: https}.WithAbsolutePaths()
 	contact.Public, contact.PublicGRPC = publicAddress(c, listeners[Namesrv]), publicAddress(c, listeners[BrokerGRPC])
 	if c.Gateway.Authority != "" && c.Namesrv.TLS.Cert+c.Broker.TLS.Cert == "" {
 		contact.Authority, _ = filepath.Abs(c.Gateway.Authority) // without a working directory, the file cannot be read either

@@ -22,6 +22,7 @@ const (
 	SidecarRocketMQ     ListenerName = "sidecar rocketmq"
 	SidecarRocketMQUnix ListenerName = "sidecar rocketmq unix"
 	SidecarHTTP         ListenerName = "sidecar http"
+	SidecarHTTPUnix     ListenerName = "sidecar http unix"
 	SidecarMQTT         ListenerName = "sidecar mqtt"
 	SidecarSyslogTCP    ListenerName = "sidecar syslog tcp"
 	SidecarSyslogUDP    ListenerName = "sidecar syslog udp"
