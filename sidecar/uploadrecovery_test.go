@@ -187,3 +187,14 @@ func TestPowerCutLeavesNoUploadOpen(t *testing.T) {
 		})
 	}
 }
+
+func TestUploadsEndWhileTheirStreamWaitsForTheUpstream(t *testing.T) {
+	uploadTest(t, func(t *testing.T, s *instance, up *script) {
+		content := fileOf(uploadBatch + 1)
+		s.putFile("a?sha256="+digestOf(nil), bytes.NewReader(content), len(content)).want(t, http.StatusBadRequest, "digest")
+		time.Sleep(10 * time.Second)
+		wantBroken(t, s, up, "digest")
+		up.rejudge(takeNothing)
+		s.upload("a", content).want(t, http.StatusCreated, "")
+	}, fileStream(streams.Policy{Ack: protocol.LevelUpstream}))
+}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
-	"strings"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -194,12 +193,9 @@ func TestUploadEndsIfOtherMessagesTakeItsSpace(t *testing.T) {
 	uploadTest(t, func(t *testing.T, s *instance, up *script) {
 		content := fileOf(3 << 20)
 		u := s.beginUpload("a", len(content), content[:2*uploadBatch])
-		s.sendMiB("readings", 5)
+		s.sendMiB("readings", 4)
 		sure(u.Write(content[2*uploadBatch:][:8192]))
-		result := <-u.done
-		if result.status != http.StatusServiceUnavailable || !strings.Contains(result.Error, "taken the space") {
-			t.Errorf("the response is %+v", result)
-		}
+		(<-u.done).want(t, http.StatusServiceUnavailable, "taken the space")
 		s.wantNothingDropped(t)
 		wantBroken(t, s, up, "taken the space")
 	}, besideDroppingStream)

@@ -12,13 +12,6 @@ import (
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
-// The parts of the free space that all uploads in progress may claim together. Their own pieces count as free.
-const (
-	admittedShare = 0.5
-	// lastingShare ends an admitted upload if other messages take its space, before the store drops any of them.
-	lastingShare = 0.75
-)
-
 // A TooLargeError says that a file does not fit into the spool or into its stream.
 type TooLargeError struct{ Coded *protocol.Error }
 
@@ -57,42 +50,46 @@ func (t *Table) admit(u *openUpload, size int64) error {
 }
 
 // extend returns an error unless an upload may have size bytes. It raises the upload's claim to that.
+//
+// The uploads in progress may together claim half of the space that would be free without them. A claim that has been
+// granted fails only if other messages take its space, and before the store would drop any of them.
 func (t *Table) extend(u *openUpload, size int64) error {
 	// What the uploads have stored is read before the free space, so that a concurrent batch cannot count as free twice.
 	t.mu.Lock()
-	share, before := lastingShare, u.claim.size
-	if size > before {
-		share, u.claim.size = admittedShare, size
-	}
-	size = u.claim.size
-	inSpool, inStream := t.usageLocked(u, nil), t.usageLocked(u, u.claim.stream)
+	granted := u.claim.size
+	u.claim.size = max(granted, size)
+	all, ofStream := t.usageLocked(u, nil), t.usageLocked(u, u.claim.stream)
 	t.mu.Unlock()
 
-	place, limit := "the spool", inSpool.limit(t.spoolSpace(u.claim.unread), share)
-	streamLimit := inStream.limit(t.streamSpace(u.claim.stream), share)
-	if streamLimit < limit {
-		place, limit = fmt.Sprintf("stream %s (max_bytes, max_messages)", u.claim.stream.Policy().Name), streamLimit
+	free, reserve := t.spoolSpace(u.claim.unread)
+	inSpool, inStream := free+all.stored, t.streamSpace(u.claim.stream)+ofStream.stored
+	spoolLimit, streamLimit := inSpool-reserve, inStream
+	if size > granted {
+		spoolLimit, streamLimit = min(spoolLimit, inSpool/2), inStream/2
 	}
-	if float64(size) <= limit {
+	spoolLimit -= all.claimedByOthers
+	streamLimit -= ofStream.claimedByOthers
+	limit := int64(max(min(spoolLimit, streamLimit), 0))
+	if max(granted, size) <= limit {
 		return nil
 	}
+
 	t.mu.Lock()
-	u.claim.size = before
+	u.claim.size = granted
 	t.mu.Unlock()
-	if share == lastingShare {
+	place := "the spool (store.max_bytes, or its disk)"
+	if streamLimit < spoolLimit {
+		place = fmt.Sprintf("stream %s (max_bytes, max_messages)", u.claim.stream.Policy().Name)
+	}
+	if size <= granted {
 		return ingest.Unavailable(fmt.Errorf("other messages have taken the space for the file in %s", place))
 	}
 	return &TooLargeError{protocol.Errorf(protocol.MessageIllegal,
-		"the file has more than the %.0f bytes that fit now: uploads may take half of the free space of %s", math.Floor(limit), place)}
+		"the file has more than the %d bytes that fit now: uploads may take at most half of the free space of %s", limit, place)}
 }
 
 // A usage sums up some uploads in progress, in bytes.
 type usage struct{ stored, claimedByOthers float64 }
-
-// limit returns how large one of the uploads may be.
-func (s usage) limit(free, share float64) float64 {
-	return max((free+s.stored)*share-s.claimedByOthers, 0)
-}
 
 // usageLocked sums up the uploads of a stream, or of all streams if that is nil.
 func (t *Table) usageLocked(own *openUpload, stream *streams.Stream) (sum usage) {
@@ -108,10 +105,14 @@ func (t *Table) usageLocked(own *openUpload, stream *streams.Stream) (sum usage)
 	return sum
 }
 
-// spoolSpace returns how many more bytes the spool holds if they cannot be compressed.
-func (t *Table) spoolSpace(unread int64) float64 {
+// spoolSpace returns how many more bytes the spool holds if they cannot be compressed. Within the last reserve bytes of
+// those it may begin to drop messages, because it uses only whole segments and makes space before it is full.
+func (t *Table) spoolSpace(unread int64) (free, reserve float64) {
 	capacity, ratio := t.o.Spool.Outlook()
-	return float64(capacity-t.o.Router.Streams.HeldBytes()-unread) / max(ratio, 1)
+	ratio = max(ratio, 1)
+	size := float64(capacity) / ratio
+	segment := min(float64(t.o.Spool.SegmentBytes()), size/4)
+	return size - float64(t.o.Router.Streams.HeldBytes()+unread)/ratio, segment + max(size/8, segment)/2
 }
 
 // streamSpace returns how many more bytes of pieces the limits of a stream allow.

@@ -33,7 +33,7 @@ const (
 	maxOpen = 32
 	// maxComplete bounds the files whose repeats are recognized.
 	maxComplete = 1000
-	// closeTimeout bounds one attempt to store the closing message of a broken upload.
+	// closeTimeout is how long the request of a broken upload waits for its closing message to be stored.
 	closeTimeout = time.Second
 )
 
@@ -130,7 +130,9 @@ func (t *Table) closeAllBroken(ctx context.Context) (all bool) {
 // sidecar ends its requests before its spool.
 func (t *Table) abort(ctx context.Context, u *openUpload, cause string) {
 	t.o.Logger.Warn("an upload is broken; its receiver will discard the pieces", "topic", u.Topic, "name", u.Name, "cause", cause)
-	if t.closeBroken(context.WithoutCancel(ctx), u, cause) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
+	if t.closeBroken(ctx, u, cause) {
 		return
 	}
 	t.mu.Lock()
@@ -142,8 +144,6 @@ func (t *Table) abort(ctx context.Context, u *openUpload, cause string) {
 
 // closeBroken stores the closing message of a broken upload, and reports whether the upload has left the table.
 func (t *Table) closeBroken(ctx context.Context, u *openUpload, cause string) bool {
-	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
-	defer cancel()
 	closing := t.message(u, filepiece.Piece{Offset: u.Offset, Error: cause}, fmt.Appendf(nil, "The upload of %s is broken: %s.\n", u.Name, cause))
 	_, err := t.put(ctx, ingest.Client{Trusted: true}, u.Topic, []ingest.Message{closing})
 	if err == nil {
