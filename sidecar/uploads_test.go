@@ -84,7 +84,7 @@ func (i *instance) putFile(path string, body io.Reader, size int, headers ...str
 	if err != nil {
 		return uploadResult{Error: err.Error()}
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	err = json.NewDecoder(response.Body).Decode(&result)
 	if err != nil {
 		result.Error = err.Error()
@@ -274,7 +274,8 @@ func TestUploadIsRejectedUnlessItsBodyIsTheFile(t *testing.T) {
 			status  int
 			text    string
 		}{
-			{"", nil, 400, "1 to 255 bytes"},
+			{"", nil, 400, "lacks the file's name"},
+			{strings.Repeat("n", 256), nil, 400, "1 to 255 bytes"},
 			{".hidden", nil, 400, "dot"},
 			{"a/b", nil, 400, "slash"},
 			{"a%2Fb", nil, 400, "slash"},
@@ -291,6 +292,10 @@ func TestUploadIsRejectedUnlessItsBodyIsTheFile(t *testing.T) {
 		status, text := s.post("/v1/topics/files/files/a", "", "data")
 		if status != http.StatusMethodNotAllowed || !strings.Contains(text, "curl -T") {
 			t.Errorf("POST gets %d %s", status, text)
+		}
+		status, text = s.do(sure(http.NewRequest(http.MethodPut, s.http+"/v1/topics/files/files", io.MultiReader(strings.NewReader("data")))))
+		if status != http.StatusBadRequest || !strings.Contains(text, "lacks the file's name") {
+			t.Errorf("a path without the last slash gets %d %s", status, text)
 		}
 		wantFiles(t, s, up)
 	})

@@ -40,7 +40,7 @@ func (o *sending) sendFile(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return usagef("--file: %w", err)
 	}
-	defer file.Close()
+	defer func() { _ = file.Close() }()
 	input, err := o.httpInput(cmd)
 	if err != nil {
 		return err
@@ -209,7 +209,7 @@ func (in httpInput) put(ctx context.Context, topic string, file *upload, progres
 	}
 	var calling sync.WaitGroup
 	calling.Go(func() {
-		defer body.Close()
+		defer func() { _ = body.Close() }()
 		receipt, err = in.call(request)
 	})
 	readErr := file.copyTo(content, progress)
@@ -229,7 +229,7 @@ func (in httpInput) call(request *http.Request) (web.FileReceipt, error) {
 	if err != nil {
 		return web.FileReceipt{}, fmt.Errorf("cannot upload to the sidecar's HTTP input at %s: %w", in.address, err)
 	}
-	defer response.Body.Close()
+	defer func() { _ = response.Body.Close() }()
 	var result struct {
 		web.FileReceipt
 		Error string `json:"error"`

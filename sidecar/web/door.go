@@ -137,6 +137,7 @@ func New(o Options) *Door {
 		d.handle("OPTIONS /v1/topics/{topic}/messages", d.aboutTopic(d.openCursor))
 		d.handle("POST /v1/topics/{topic}/replies/{token}", d.aboutTopic(d.postReply))
 		d.handle("PUT /v1/topics/{topic}/files/{name...}", d.aboutTopic(d.putFile))
+		d.mux.Handle("PUT /v1/topics/{topic}/files", d.aboutTopic(d.putFile)) // an error, because curl takes a redirect for a success
 	} else if o.Sessions != nil {
 		d.mountCommands()
 	}

@@ -65,6 +65,8 @@ func uploadOf(w http.ResponseWriter, r *http.Request) (upload uploads.Request, e
 	case strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Type")), "multipart/form-data"):
 		w.Header().Set("Accept-Encoding", "identity")
 		return upload, unsupported("the body must be the file itself, and not a form; use curl -T FILE")
+	case upload.Name == "":
+		return upload, invalid("the path lacks the file's name; use /v1/topics/TOPIC/files/NAME, or end it with files/ for curl -T FILE")
 	case r.Header["Content-Range"] != nil:
 		return upload, invalid("an upload cannot be resumed with Content-Range; send the whole file")
 	}

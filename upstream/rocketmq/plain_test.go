@@ -602,3 +602,15 @@ func FuzzClassifySend(f *testing.F) {
 		}
 	})
 }
+
+func TestApacheIsNoSluiceHost(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		a := startApache(t, apacheConfig{})
+		before := a.sender.Features().VerifySluice(t.Context(), "orders")
+		a.forward(t, spooled(0, 2))
+		after := a.sender.Features().VerifySluice(t.Context(), "orders")
+		if !errors.Is(before, forward.ErrNoCursor) || !errors.Is(after, forward.ErrNoCursor) {
+			t.Errorf("the errors are %v before a send and %v after it", before, after)
+		}
+	})
+}
