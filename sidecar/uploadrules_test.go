@@ -158,6 +158,7 @@ func (i *instance) sendMiB(topic string, count int) {
 	for range 16 * count {
 		i.must(topic, string(fileOf(64<<10)))
 	}
+	fixture.Must(i.t, i.spool.AwaitDispatch(i.t.Context())) // unread messages count once they are in their queues
 }
 
 func (i *instance) wantNothingDropped(t *testing.T) {

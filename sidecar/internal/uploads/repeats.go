@@ -50,7 +50,7 @@ func (t *Table) saveComplete(ctx context.Context, u *openUpload, result complete
 	t.complete = append(kept[max(len(kept)+1-maxComplete, 0):], result)
 	t.mu.Unlock()
 	t.remove(u)
-	_ = t.saver.Sync(ctx) // the file is on disk, and without the save a repeat is only stored again
+	_ = t.awaitSave(ctx) // the file is on disk, and without the save a repeat is only stored again
 }
 
 // isRepeat reports whether the spool provably has the same file, whole, and has yet to forward it.

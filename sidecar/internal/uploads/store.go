@@ -16,6 +16,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/props/filepiece"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sidecar/ingest"
@@ -137,7 +138,7 @@ func (x *transfer) run(ctx context.Context) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, err
 	}
-	err = x.o.Spool.Flush(ctx)
+	err = commit.WaitForResponse(ctx, x.o.Spool, x.o.Spool.End(), commit.Flushed)
 	if err != nil {
 		return Receipt{}, protocol.Errorf(protocol.SystemError, "cannot flush the file, so the outcome is unknown: %v", err)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/props/filepiece"
 	"github.com/sluicemq/sluice/internal/sched/wake"
+	"github.com/sluicemq/sluice/internal/storage/commit"
 	"github.com/sluicemq/sluice/internal/storage/state"
 	"github.com/sluicemq/sluice/sidecar/ingest"
 	"github.com/sluicemq/sluice/spool"
@@ -35,6 +36,8 @@ const (
 	maxComplete = 1000
 	// closeTimeout is how long the request of a broken upload waits for its closing message to be stored.
 	closeTimeout = time.Second
+	// saveTimeout is how long a request waits for the state file, whose save waits for a missing slave without limit.
+	saveTimeout = 30 * time.Second
 )
 
 // Options configure a Table. All are required.
@@ -147,7 +150,7 @@ func (t *Table) closeBroken(ctx context.Context, u *openUpload, cause string) bo
 	closing := t.message(u, filepiece.Piece{Offset: u.Offset, Error: cause}, fmt.Appendf(nil, "The upload of %s is broken: %s.\n", u.Name, cause))
 	_, err := t.put(ctx, ingest.Client{Trusted: true}, u.Topic, []ingest.Message{closing})
 	if err == nil {
-		err = t.o.Spool.Flush(ctx)
+		err = commit.Barrier(ctx, t.o.Spool)
 	}
 	if err != nil {
 		t.o.Logger.Debug("cannot store the closing message of a broken upload; retrying", "topic", u.Topic, "name", u.Name, "err", err)
@@ -173,6 +176,13 @@ func (t *Table) saveOpen(ctx context.Context, u *openUpload) error {
 	u.saved = true
 	t.saver.Changed()
 	t.mu.Unlock()
+	return t.awaitSave(ctx)
+}
+
+// awaitSave returns nil once the changes so far are durable.
+func (t *Table) awaitSave(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
+	defer cancel()
 	return t.saver.Sync(ctx)
 }
 
