@@ -95,6 +95,7 @@ var reasons = []Problem{
 	{"edge-cloned", Warning, "Another sidecar has its id", "Give each its own id."},
 	{codeClonesInTurn, Warning, "Clones of it connect in turns", "Retire one, or run both at once and give the refused one its own id with 'sluice edge admit'. If you have made no copy, revoke the edge."},
 	{"message-cut-off", Warning, "Its link keeps breaking during a large message", askEdge},
+	{"message-over-budget", Warning, "Its daily budget cannot pay for a large message", askEdge},
 	{"route-blocked", Warning, "Keys wait behind a dead letter", "Run 'sluice dlq replay --all --edge ID', or drop the dead letter."},
 	{codeDeadLetters, Warning, "Has dead letters", "'sluice dlq list --edge ID' says why they were rejected. Drop them, or run 'sluice dlq replay --all --edge ID'."},
 	{"orphaned-backlog", Warning, "Has a backlog for a removed upstream", "Restore the route, or run 'sluice upstream transfer FROM TO --edge ID'."},

@@ -3,6 +3,7 @@ package forward
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -68,6 +69,18 @@ func (c Compression) Shrink(buf *[]byte, plain []byte) []byte {
 	return packed
 }
 
+// ShrunkBytes estimates the length of plain after Shrink. It compresses in pieces, and so takes little memory.
+func (c Compression) ShrunkBytes(plain []byte) (bytes int) {
+	var buf []byte
+	for piece := range slices.Chunk(plain, 1<<20) {
+		bytes += cmp.Or(len(c.Shrink(&buf, piece)), len(piece))
+	}
+	return bytes
+}
+
+// MaxLarge bounds the batches with Batch.Apart that are in flight to one upstream.
+const MaxLarge = 3
+
 // A Batch is the next messages of a source.
 type Batch struct {
 	Source      Source
@@ -86,6 +99,9 @@ type Batch struct {
 	Unordered bool
 	// Continues says that the previous batch of the source may still be in flight.
 	Continues bool
+	// Apart is 0, or numbers the connection for a batch of one large message, up to MaxLarge. No other batch in flight has
+	// that number or the same source. See Features.LargeApart.
+	Apart int
 	// Transform is equal for routes that change a message in the same way.
 	Transform string
 	// MayProbe says that the caller obeys Result.Probe and the pauses of a Result. Probe says that this batch is the probe.

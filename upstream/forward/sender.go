@@ -8,6 +8,7 @@ import (
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/fetch"
 )
 
@@ -38,6 +39,11 @@ type Features struct {
 	// BatchLimit returns how many messages of a source one round trip carries, or 0 for any number. A larger batch
 	// takes several, which a Window would mistake for a full link.
 	BatchLimit func() int
+	// LargeApart means that a batch with Batch.Apart holds up no other, because it gets a connection of its own.
+	LargeApart bool
+	// BodyBytes estimates what the body of a message takes on the wire, if that may differ from its length. It does not
+	// wait for the network.
+	BodyBytes func(*message.Message, Compression) int
 	// CursorSuffices reports whether acknowledgements leave nothing in the Ledger that must be saved before the spool's
 	// cursor passes them, such as their positions at the upstream. It does not block.
 	CursorSuffices func() bool

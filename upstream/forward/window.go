@@ -24,6 +24,8 @@ const (
 	maxGrowth, maxOvershoot = 16, 2800 * time.Millisecond
 	// windowLife is how long a size holds that no batch confirms.
 	windowLife = 10 * time.Second
+	// longestRoundTrip bounds what the time of a large message is taken for.
+	longestRoundTrip = 1500 * time.Millisecond
 )
 
 // A Window is the number of bytes that may be in flight to an upstream. It is large enough to fill the
@@ -61,6 +63,14 @@ func (w *Window) SerialBytes() int64 {
 // target returns how long a batch may take.
 func (w *Window) target() time.Duration {
 	return w.roundTrip + min(w.roundTrip+jitter, max(longQueue, w.roundTrip/2))
+}
+
+// UpdateApart is Update for a large message outside the window. A slow one is left out: its time could pass for
+// the round trip, so that the window would have space for the next one.
+func (w *Window) UpdateApart(bytes int64, took time.Duration) {
+	if took <= max(w.target(), longestRoundTrip) {
+		w.Update(bytes, bytes, took)
+	}
 }
 
 // Update takes a batch of the given bytes into account that was acknowledged after took. inFlight is the number of

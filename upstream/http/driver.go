@@ -108,7 +108,7 @@ func (d *Driver) Reset(forward.Remedy) { d.client.pool.disconnect() }
 func (d *Driver) Features() forward.Features {
 	features := forward.Features{
 		Destination: d.destination, UseLedger: d.UseLedger, Link: d.client.pool.link,
-		Probe: d.probe, Verify: d.verify, VerifySluice: d.verifySluice, Replays: !d.url.Input,
+		Probe: d.probe, Verify: d.verify, VerifySluice: d.verifySluice, Replays: !d.url.Input, LargeApart: true, BodyBytes: d.bodyBytes,
 		VerifyOnlyConnects: !d.mayKeepCursors() && d.client.pool.tls == nil,
 		CursorSuffices:     func() bool { return !d.mayKeepCursors() },
 	}

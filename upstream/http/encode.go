@@ -14,6 +14,8 @@ import (
 	"github.com/sluicemq/sluice/internal/props/httpprops"
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/http/httpapi"
 	"github.com/sluicemq/sluice/upstream/http/httpforward"
 )
 
@@ -98,6 +100,18 @@ func (e *entry) appendLine(dst []byte) []byte {
 		dst = append(base64.StdEncoding.AppendEncode(append(dst, `"body_base64":"`...), e.body), '"')
 	}
 	return append(dst, "}\n"...)
+}
+
+// bodyBytes is forward.Features.BodyBytes.
+func (d *Driver) bodyBytes(m *message.Message, _ forward.Compression) int {
+	body := m.Body
+	if d.o.Lines || d.mayKeepCursors() {
+		body = (&entry{body: body}).appendLine(nil)
+	}
+	if d.o.Gzip {
+		body = httpapi.Encode("gzip", body)
+	}
+	return len(body)
 }
 
 // appendMember replaces bytes that are not UTF-8, which JSON cannot hold. Only the input takes them as they are.

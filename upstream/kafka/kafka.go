@@ -17,6 +17,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/template"
@@ -138,6 +139,7 @@ func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination,
 		UseLedger:   d.UseLedger, Link: d.cluster.link, Problems: d.problems,
+		BodyBytes: func(m *message.Message, c forward.Compression) int { return d.compression(c).ShrunkBytes(m.Body) },
 		Throttled: func() time.Time { return *cmp.Or(d.cluster.throttled.Load(), new(time.Time)) },
 		UseSecret: func(secret string) { d.secret.Store(&secret) },
 		Probe:     d.cluster.verify,

@@ -221,15 +221,23 @@ func (r *request) watch() {
 
 // stamp returns the stamp of a batch without a producer id.
 func (r *request) stamp(b *batch) stamp {
-	s := stamp{sequence: sequence{-1, -1, -1}, compression: r.transfer.Compression}
+	s := stamp{sequence: sequence{-1, -1, -1}, compression: r.d.compression(r.transfer.Compression)}
 	s.timestamp, s.timeSource = r.d.substitutes.timestamp(b.partition)
-	if r.d.uncompressed.Load() || b.topic == CursorTopic {
+	if b.topic == CursorTopic {
 		s.compression = forward.Uncompressed
-	} else if s.compression == forward.Auto {
-		// Kafka's consumers decompress a batch themselves, so unlike at Apache RocketMQ or JetStream they see no difference.
-		s.compression = forward.Zstd
 	}
 	return s
+}
+
+// compression returns what the cluster gets for a stream's setting.
+func (d *Driver) compression(c forward.Compression) forward.Compression {
+	switch {
+	case d.uncompressed.Load():
+		return forward.Uncompressed
+	case c == forward.Auto: // Kafka's consumers decompress a batch themselves, so unlike at Apache RocketMQ or JetStream they see no difference
+		return forward.Zstd
+	}
+	return c
 }
 
 // diagnose returns the error of the first failed batch. If another form of the request can help, it prepares that and

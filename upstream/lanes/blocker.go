@@ -39,6 +39,7 @@ type blocker struct {
 
 	refused bool // by the server, as opposed to a timeout or an outage
 	paused  bool // the server has asked for a pause
+	unpaid  bool // it waits for the budget, and has not been tried; see unpaid.go
 	suspect bool // the message may be the cause, which it is not of a failed connect or login
 	// exhaustedTo is the queue's end when no other message and no other upstream was left to try, or else 0.
 	exhaustedTo int64
@@ -170,7 +171,7 @@ func (all entries) forgetFailures(b *blocker) {
 	for i := range all {
 		e, s := &all[i], all[i].scheduler
 		s.mu.Lock()
-		e.retry, e.pauses, e.largeBytes, e.restUntil = nil, nil, 0, time.Time{}
+		e.retry, e.pauses, e.hold, e.largeBytes, e.restUntil = nil, nil, nil, 0, time.Time{}
 		s.cut = slices.DeleteFunc(s.cut, b.is)
 		if s.live.empty() && s.backlog.empty() && len(s.resting) == 0 {
 			s.pauses = nil

@@ -22,20 +22,63 @@ type charges struct {
 	wire      uint64    // of Stats.WireBytes
 	link      int64     // of Link.Bytes
 	ahead     int64     // bytes of requests that the Link has not counted yet
+	prepaid   int       // batches in flight; see transmission.prepayLocked
 	stoppedAt time.Time // when the budget stopped the Link; zero while it runs
 }
 
-// allowanceLocked returns the bytes that the daily budget leaves for live data and for backlogs, and when
-// that changes. A backlog must leave the fresh share of the day's remaining hours.
-func (s *scheduler) allowanceLocked() (live, backlog int64, again time.Duration) {
+// An allowance has the bytes that the daily budget leaves.
+type allowance struct {
+	live    int64
+	backlog int64         // leaves the fresh share of the day's remaining hours
+	bulk    int64         // for priorities below 0; leaves that of the current hour too
+	again   time.Duration // until that changes
+}
+
+func (a allowance) of(priority int, live bool) int64 {
+	switch {
+	case priority < 0:
+		return a.bulk
+	case live:
+		return a.live
+	}
+	return a.backlog
+}
+
+// permit returns the largest permit for a flow. It leaves most of the allowance, because a batch can cost more than its records.
+func (a allowance) permit(f *flow, live bool) int64 { return a.of(f.priority, live)/4 + 1 }
+
+func (s *scheduler) allowanceLocked() allowance {
 	if s.limits.DailyBudget == 0 {
-		return math.MaxInt64, math.MaxInt64, wake.Forever
+		return allowance{math.MaxInt64, math.MaxInt64, math.MaxInt64, wake.Forever}
 	}
 	used, left := s.quota.today(s.profile)
 	hours := (left - 1).Truncate(time.Hour)
-	reserved := float64(s.limits.DailyBudget) * s.settings.Load().FreshShare * hours.Hours() / day.Hours()
-	live = s.limits.DailyBudget - used
-	return live, live - int64(reserved), left - hours
+	// The headers and responses of batches in flight are not charged yet, so those batches count twice.
+	live, _ := s.live.bytesInFlight(math.MinInt)
+	backlog, _ := s.backlog.bytesInFlight(math.MinInt)
+	rest := s.limits.DailyBudget - used
+	return allowance{rest, rest - s.reservedLocked(hours), rest - s.reservedLocked(hours+time.Hour) - live - backlog, left - hours}
+}
+
+// reservedLocked returns the bytes that are kept for the live data of a time.
+func (s *scheduler) reservedLocked(d time.Duration) int64 {
+	return int64(float64(s.limits.DailyBudget) * s.settings.Load().FreshShare * d.Hours() / day.Hours())
+}
+
+// mostPerDayLocked returns the allowance of a priority in the last hour of a day without other traffic.
+func (s *scheduler) mostPerDayLocked(priority int) int64 {
+	if priority < 0 {
+		return s.limits.DailyBudget - s.reservedLocked(time.Hour)
+	}
+	return s.limits.DailyBudget
+}
+
+// billed returns what bytes on the wire take of the budget. A Link also counts the headers of packets and of their acknowledgements.
+func (s *scheduler) billed(bytes int64) int64 {
+	if s.sender.Load().Link == nil {
+		return bytes
+	}
+	return bytes + bytes/12
 }
 
 // followLink charges and saves the traffic that no batch causes, and stops and resumes the sender's Link, until
@@ -80,7 +123,7 @@ func (s *scheduler) enforceBudgetLocked(sender *sender) {
 		return
 	}
 	s.chargeLinkLocked(sender)
-	left, _, _ := s.allowanceLocked()
+	left := s.allowanceLocked().live
 	switch stopped := !sender.charges.stoppedAt.IsZero(); {
 	case !stopped && left <= 0 && len(s.permits) == 0 && sender.contact.reported:
 		sender.contact.lastReportDue = true

@@ -131,6 +131,13 @@ func readError(q *spool.Queue, at int64, result spool.ReadResult, err error) err
 	return fmt.Errorf("read queue %s/%d at %d: %w", q.Topic(), q.ID(), at, cmp.Or(err, errors.New(result.Status.String())))
 }
 
+// dropLast undoes add.
+func (b *buffer) dropLast() {
+	last := len(b.out) - 1
+	b.bytes -= len(b.out[last].Body) + len(b.out[last].Properties)
+	b.out = slices.Delete(b.out, last, last+1)
+}
+
 // add takes a message into what is sent. reserve and the error are those of lanerule.Transform.Apply.
 func (b *buffer) add(m *message.Message, t *lanerule.Transform, corrections *timestamps.View, s *Set, reserve func(bytes int) bool) (err error) {
 	b.out = append(b.out, *m)

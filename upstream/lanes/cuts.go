@@ -44,7 +44,7 @@ type cutMessages []*cutMessage
 
 // passed forgets the message of an acknowledged batch, and those that are no larger than it.
 func (all *cutMessages) passed(t *transmission) {
-	*all = slices.DeleteFunc(*all, func(m *cutMessage) bool { return t.carries(m) || m.bytes <= t.wireBytes() || m.settled() })
+	*all = slices.DeleteFunc(*all, func(m *cutMessage) bool { return t.carries(m) || m.bytes <= t.compressedBytes() || m.settled() })
 }
 
 // failed records a batch that has failed, if it is a large message that was cut off.

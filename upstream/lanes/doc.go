@@ -15,6 +15,7 @@
 // A batch is copied out of the mapped log, so a slow upstream pins no segment
 // and a disk fault cannot interrupt a socket write. While producers are busy and processors are short, lanes rest
 // after each batch (pacer.go). An upstream without back-pressure gets backlogs at a fixed pace (catchup.go).
+// A message that exceeds its permit is admitted by its own size (oversized.go).
 //
 // A Sluice broker skips every offset below a source's cursor, even one that it never received. A message therefore
 // keeps its track, and a rewind that changes this starts a new epoch (replay.go). Every change out of sequence

@@ -29,7 +29,7 @@ func (s *Set) sendReport(sched *scheduler, sender *sender, topics []string) time
 	to := sender.Reports
 	sched.mu.Lock()
 	link := sched.limits.link()
-	left, _, _ := sched.allowanceLocked()
+	left := sched.allowanceLocked().live
 	last := sender.contact.lastReportDue
 	sched.mu.Unlock()
 	if to == nil || s.o.Broker != nil || left <= 0 && !last || len(topics) == 0 {

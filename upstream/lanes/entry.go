@@ -38,6 +38,7 @@ type entry struct {
 	restUntil            time.Time   // see forward.Blockage.Pause
 	compression          float64     // factor by which its last batch has shrunk; 0 if unknown
 	largeBytes           int64       // of the message that it has last held back; see cutMessage
+	hold                 *hold       // nil unless its next message waits to be admitted
 	serial               bool        // the sender has waited for the result of its last batch, so its batches do not overlap
 	trial                bool        // see demand
 	fallback             bool        // a failover upstream serves the client meanwhile
@@ -50,7 +51,8 @@ type entry struct {
 type demand struct {
 	class
 	live, backlog bool
-	trial         bool // see forward.Batch.Once
+	trial         bool     // see forward.Batch.Once
+	fronts        [2]int64 // by track: the offset of the next message
 
 	// For the pace of backlogs.
 	unsent      int64 // see forwarder.unsent
@@ -120,7 +122,7 @@ func (e *entry) enqueue(d demand, fallback bool) (rest time.Duration, due bool) 
 	defer s.mu.Unlock()
 	defer s.changed.Notify()
 	e.fallback, e.trial = fallback, d.trial
-	rest = max(s.cut.pause(e.largeBytes), e.restUntil.Sub(now), e.quietUntil.Sub(now))
+	rest = max(s.cut.pause(e.largeBytes), e.restUntil.Sub(now), e.quietUntil.Sub(now), e.heldForLocked(d, now))
 	if e.retry != nil && s.outage == nil {
 		rest = max(rest, s.retryAtLocked(e.retry, e).Sub(now))
 	}
@@ -192,6 +194,5 @@ func (e *entry) open() bool {
 	s, now := e.scheduler, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	allowed, _, _ := s.allowanceLocked()
-	return s.outage == nil && allowed > 0 && !now.Before(s.quietUntil) && (e.retry == nil || !now.Before(e.retry.retryAt))
+	return s.outage == nil && s.allowanceLocked().live > 0 && !now.Before(s.quietUntil) && (e.retry == nil || !now.Before(e.retry.retryAt))
 }

@@ -238,7 +238,7 @@ func (f *forwarder) enqueueLocked(ctx context.Context) (again time.Duration, err
 
 // demandLocked classifies the next batches as live data or backlog, and returns when that may change.
 func (f *forwarder) demandLocked(p *streams.Policy, main, live span, end int64) (d demand, again time.Duration) {
-	d, again, f.liveNext = demand{class: classOf(p), unsent: f.unsent(end)}, wake.Forever, false
+	d, again, f.liveNext = demand{class: classOf(p), unsent: f.unsent(end), fronts: [...]int64{main.from, live.from}}, wake.Forever, false
 	switch o := f.overtaking; {
 	case main.empty():
 		d.live, f.liveNext = !live.empty(), true

@@ -172,7 +172,7 @@ func (s *scheduler) nextProbeLocked(now time.Time) (*transmission, time.Duration
 	if best == nil {
 		return nil, wait
 	}
-	if wait = s.rate.wait(now); wait > 0 {
+	if wait = s.rateWaitLocked(now, cmp.Or(best.live.flow, best.backlog.flow).priority); wait > 0 {
 		return nil, wait
 	}
 	t := s.issueLocked(best, best.live.flow != nil, forward.ProbeBytes)

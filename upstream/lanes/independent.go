@@ -33,10 +33,12 @@ func (e *entry) ownWindowLocked() *forward.Window {
 
 // updateWindowLocked gives the round trip of an acknowledged batch to its window.
 func (t *transmission) updateWindowLocked() {
-	if t.window == nil {
-		t.entry.scheduler.window.Update(t.wireBytes(), t.load, time.Since(t.sentAt))
-		return
+	switch shared, bytes, took := &t.entry.scheduler.window, t.compressedBytes(), time.Since(t.sentAt); {
+	case t.window != nil:
+		t.window.Update(bytes, bytes, took) // an HTTP sender has one batch of a queue in flight
+	case t.apart > 0:
+		shared.UpdateApart(bytes, took)
+	default:
+		shared.Update(bytes, t.load, took)
 	}
-	bytes := int64(float64(t.bytes) / t.compression)
-	t.window.Update(bytes, bytes, time.Since(t.sentAt)) // an HTTP sender has one batch of a queue in flight
 }

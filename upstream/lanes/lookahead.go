@@ -45,7 +45,7 @@ func (f *forwarder) addDistant(ctx context.Context, t *transmission, b *buffer) 
 		b.out = b.out[:len(b.out)-1]
 	}
 	reserve := func(bytes int) bool { return bytes <= t.limit.Bytes || t.enlarge(b.bytes+bytes) }
-	if b.add(m, t.route.Transform, &t.corrections, f.lane.set, reserve) == nil && f.overtaking != nil {
+	if b.add(m, t.route.Transform, &t.corrections, f.lane.set, reserve) == nil && t.admit(b, false, compressionOf(t.policy)) && f.overtaking != nil {
 		track := f.trackOf(m)
 		f.overtaking.reach[track] = max(f.overtaking.reach[track], at+1)
 	}

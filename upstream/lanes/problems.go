@@ -98,7 +98,7 @@ func (s Status) Problems() []health.Problem {
 func (s Status) awaitsFirstResponse(u *UpstreamStatus) bool {
 	const roundTrip = 2 * time.Second
 	return u.State == Unverified && slices.ContainsFunc(s.Lanes, func(l LaneStatus) bool {
-		return l.Upstream == u.Name && l.Backlog > 0 && (u.Verifying || l.OldestAge > l.Linger+roundTrip)
+		return l.Upstream == u.Name && l.Backlog > 0 && l.LastError != whyUnpaid && (u.Verifying || l.OldestAge > l.Linger+roundTrip)
 	})
 }
 

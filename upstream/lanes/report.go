@@ -39,6 +39,7 @@ func failedWith(state State, since time.Time, err error) condition {
 const (
 	whyRate        = "the rate limit is reached"
 	whyReserved    = "what is left of the daily budget is kept for live data"
+	whyUnpaid      = "what is left of the daily budget does not pay for the next message"
 	whyOthersFirst = "other streams go first"
 )
 
@@ -91,6 +92,8 @@ func (e *entry) condition(backlog bool) condition {
 		return e.retry.condition(stallAfter)
 	case s.outage == nil && e.pauses.spans(stallAfter):
 		return e.pauses.condition(stallAfter)
+	case e.hold != nil && e.hold.unpaid && !c.state.worse(Throttled):
+		return condition{state: Throttled, since: e.hold.since, why: whyUnpaid}
 	case c.state == Online && e.pauses != nil && time.Now().Before(e.quietUntil):
 		return condition{state: Throttled, since: e.pauses.since, why: whyPaused}
 	case c.state == Online && !e.waitingSince.IsZero() && time.Since(later(e.waitingSince, s.onlineSince)) >= stallAfter:

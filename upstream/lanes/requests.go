@@ -64,7 +64,7 @@ func (r *route) expectReplies(clientID string) (transient bool, err error) {
 func (s *scheduler) unavailable(topic string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if live, _, _ := s.allowanceLocked(); live <= 0 {
+	if s.allowanceLocked().live <= 0 {
 		return errors.New("has used up its daily budget")
 	}
 	o, u := s.outage, s.settings.Load()

@@ -91,9 +91,13 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 			} else if i == 0 && err != nil {
 				result.Err = &forward.RejectedError{Reason: err.Error()}
 				return
-			} else if err != nil {
+			} else if err != nil || !t.admit(&b, i == 0, compressionOf(policy)) {
 				break
 			}
+		}
+		if t.refusal != nil {
+			result.Err = fmt.Errorf("%w: the message at offset %d cannot go to %s now: %s", forward.ErrUnavailable, letters[0].QueueOffset, name, t.refusal.reason)
+			return
 		}
 		t.outgoing = len(b.out)
 		t.weigh(b.bytes, b.bytes)

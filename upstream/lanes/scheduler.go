@@ -34,7 +34,9 @@ type scheduler struct {
 	profile       string
 	limits        Profile
 	rate, share   bucket // share is the part of rate that is reserved for live data
+	debts         debts
 	window        forward.Window
+	large         largeMessages
 	cut           cutMessages
 	compression   float64 // of the last batch; see entry
 	live, backlog fairQueue
@@ -75,7 +77,7 @@ func newSender(given forward.Sender) *sender {
 func newScheduler(name string, quota *ledger, deliveries *forward.Ledger, log *slog.Logger) *scheduler {
 	return &scheduler{
 		name: name, log: log, quota: quota, deliveries: deliveries, changed: wake.NewSignal(),
-		failureState: newFailureState(), permits: map[*transmission]struct{}{},
+		failureState: newFailureState(), permits: map[*transmission]struct{}{}, debts: debts{},
 		live: fairQueue{clock: map[int]float64{}}, backlog: fairQueue{clock: map[int]float64{}},
 		paced: fairQueue{clock: map[int]float64{}}, releases: bucket{rate: forward.BacklogRate},
 	}
@@ -240,6 +242,12 @@ func (s *scheduler) setProfileLocked(name string) {
 	s.tick.setLinger(s.limits.Linger)
 	s.setRateLocked()
 	s.enforceBudgetLocked(sender)
+	for e := range s.resting {
+		if e.hold != nil {
+			e.hold = nil
+			e.client.wake()
+		}
+	}
 	sender.charges.due.Notify()
 	s.changed.Notify()
 }
@@ -256,6 +264,9 @@ func (s *scheduler) setRateLocked() {
 		s.limits.Rate, s.throttleUntil = rate, time.Time{}
 		s.changed.Notify()
 	}
+	if float64(rate) != s.rate.rate {
+		clear(s.debts)
+	}
 	s.rate.setRate(now, float64(rate))
 	s.share.setRate(now, float64(rate)*u.FreshShare)
 }
@@ -268,12 +279,15 @@ func (s *scheduler) nextLocked(now time.Time) (*transmission, time.Duration) {
 	if wait := s.quietUntil.Sub(now); wait > 0 {
 		return nil, s.throttleLocked(now, wait, s.pace.reason())
 	}
-	forLive, forBacklog, again := s.allowanceLocked()
-	if forLive <= 0 {
-		return nil, s.throttleLocked(now, again, errBudget.Error())
+	allowed, lowest := s.allowanceLocked(), math.MinInt
+	if allowed.live <= 0 {
+		return nil, s.throttleLocked(now, allowed.again, errBudget.Error())
 	}
-	if forBacklog <= 0 && s.live.empty() {
-		return nil, s.throttleLocked(now, again, whyReserved)
+	if allowed.bulk <= 0 {
+		lowest = 0
+	}
+	if s.live.waiting(lowest) == 0 && (allowed.backlog <= 0 || s.backlog.waiting(lowest) == 0) {
+		return nil, s.throttleLocked(now, allowed.again, whyReserved)
 	}
 	if s.outage != nil {
 		return s.nextProbeLocked(now)
@@ -287,30 +301,38 @@ func (s *scheduler) nextLocked(now time.Time) (*transmission, time.Duration) {
 	}
 	part := min(size, s.window.BatchBytes())
 	live, backlog := s.live.next(0), s.backlog.next(4*part)
-	if live != nil && !s.admitsLocked(&s.live, live, live.first(), part/2) {
+	if live != nil && (live.priority < lowest || !s.admitsLocked(&s.live, live, live.first(), part/2)) {
 		live = nil
 	}
-	if backlog != nil && (forBacklog <= 0 || !s.admitsLocked(&s.backlog, backlog, backlog.first(), part/2)) {
+	if backlog != nil && (allowed.of(backlog.priority, false) <= 0 || !s.admitsLocked(&s.backlog, backlog, backlog.first(), part/2)) {
 		backlog = nil
 	}
-	switch wait := s.rate.wait(now); {
+	liveWait, backlogWait := wake.Forever, wake.Forever
+	if live != nil {
+		liveWait = s.rateWaitLocked(now, live.priority)
+	}
+	if backlog != nil {
+		backlogWait = s.rateWaitLocked(now, backlog.priority)
+	}
+	switch wait := min(liveWait, backlogWait); {
 	case live != nil && s.share.rate > 0 && s.share.wait(now) == 0: // within its share, whatever others owe
-		t := s.issueLocked(live.first(), true, min(size, forLive, int64(s.share.rate/4)+1))
+		t := s.issueLocked(live.first(), true, min(size, allowed.permit(live, true), int64(s.share.rate/4)+1))
 		t.shared = true
 		s.share.take(now, t.charged)
 		return t, 0
 	case live == nil && backlog == nil:
-		return nil, wake.Forever
+		return nil, allowed.again
 	case wait > 0:
 		if live != nil && s.share.rate > 0 {
 			wait = min(wait, s.share.wait(now))
 		}
 		return nil, s.throttleLocked(now, wait, whyRate)
-	case live != nil && backlog != nil && live.priority < backlog.priority && s.pace.active(now): // the quota may not serve both
-	case live != nil && (backlog == nil || s.limits.Rate == 0 || live.priority > backlog.priority):
-		return s.issueLocked(live.first(), true, min(size, forLive)), 0
+	case liveWait > 0:
+	case backlogWait == 0 && live.priority < backlog.priority && s.pace.active(now): // the quota may not serve both
+	case backlogWait > 0 || s.limits.Rate == 0 || live.priority > backlog.priority:
+		return s.issueLocked(live.first(), true, min(size, allowed.permit(live, true))), 0
 	}
-	return s.issueLocked(backlog.first(), false, min(size, forBacklog)), 0
+	return s.issueLocked(backlog.first(), false, min(size, allowed.permit(backlog, false))), 0
 }
 
 // admitsLocked reports whether the window has space for more bytes of e in a flow of q. A flow waits neither for the

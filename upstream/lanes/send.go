@@ -147,7 +147,10 @@ func (f *forwarder) readLocked(ctx context.Context, t *transmission) *buffer {
 		f.faultLocked(err)
 	}
 	// A message that needs attention is handled when it is the first unsettled one.
-	f.halted[track] = t.previous != nil && (err != nil || len(t.fates) == 0)
+	f.halted[track] = t.previous != nil && (err != nil || len(t.fates) == 0) || t.apart > 0
+	if t.refusal != nil || len(t.fates) > 0 {
+		f.trackUnpaidLocked(t)
+	}
 	if len(t.fates) == 0 {
 		t.weigh(0, 0)
 		b.free()
@@ -248,7 +251,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 	t.fates = make([]fate, 0, len(b.read))
 	for i := range b.read {
 		m := &b.read[i]
-		full := b.bytes > t.limit.Bytes || len(b.out) == t.limit.Messages || t.maxOutgoing > 0 && len(b.out) == t.maxOutgoing
+		full := b.bytes > t.limit.Bytes || t.prepaid || len(b.out) == t.limit.Messages || t.maxOutgoing > 0 && len(b.out) == t.maxOutgoing
 		if i > 0 && (full || letters && time.Since(began) > maxHoldingTime) {
 			break
 		}
@@ -273,6 +276,9 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 					return nil
 				}
 				return f.park(ctx, t, m, &forward.RejectedError{Reason: err.Error()})
+			}
+			if !t.admit(b, i == 0, compressionOf(t.policy)) {
+				return nil
 			}
 			if newest != nil {
 				newest.note(t.in.keySource().of(m), m.QueueOffset)
@@ -378,7 +384,7 @@ func (t traces) Wait() forward.Result {
 func (r *route) batch(source forward.Source, p *streams.Policy, ms []message.Message) forward.Batch {
 	b := forward.Batch{
 		Source: source, Topic: r.topic, Messages: ms, Transform: r.transformText(),
-		Compression: cmp.Or(forward.Compression(p.Compression), forward.Auto),
+		Compression: compressionOf(p),
 		KeyProperty: p.OrderingKey, Unordered: p.Order == streams.OrderNone,
 		MayProbe: true, KeepKeyOrder: p.Poison == streams.BlockKey, Preferred: r.schedulers[0].deliveries,
 	}
@@ -386,6 +392,10 @@ func (r *route) batch(source forward.Source, p *streams.Policy, ms []message.Mes
 		b.OrderingKey = p.OrderingKey
 	}
 	return b
+}
+
+func compressionOf(p *streams.Policy) forward.Compression {
+	return cmp.Or(forward.Compression(p.Compression), forward.Auto)
 }
 
 // errPoison marks the errors of a forwarder that cannot get past a rejected message.

@@ -43,6 +43,9 @@ type transmission struct {
 	messages    int     // that were given to the sender
 	compression float64 // expected until it is sent
 	charged     int64   // to rate and budget, as an estimate
+	owes        bool    // it is charged to the debt of its priority; see debts.go
+	prepaid     bool
+	apart       int // see forward.Batch.Apart
 	buffered    bool
 	inFlight    bool
 	load        int64         // bytes in flight when it was sent, its own included
@@ -54,6 +57,7 @@ type transmission struct {
 	window *forward.Window // replaces the scheduler's, and has the same lock; see independent.go
 
 	corrections timestamps.View
+	refusal     *refusal   // nil unless its first message is held
 	unprepared  error      // why the batch must not be sent; see scheduler.run
 	owner       *scheduler // whose ledger has the delivery state of the batch; see chooseLedger
 
@@ -123,9 +127,11 @@ func (t *transmission) locked(f func(s *scheduler)) {
 
 func (t *transmission) resizeLocked(bytes int64) {
 	before := t.wireBytes()
-	t.queue.bufferedBytes += bytes - t.bytes
 	t.flow.served += float64(bytes-t.bytes) / float64(t.flow.weight)
-	t.entry.scheduler.pace.take(time.Now(), bytes-t.bytes)
+	if t.apart == 0 {
+		t.queue.bufferedBytes += bytes - t.bytes
+		t.entry.scheduler.pace.take(time.Now(), bytes-t.bytes)
+	}
 	t.bytes = bytes
 	t.flow.inFlight += t.wireBytes() - before
 	t.flow.preparing += t.wireBytes() - before
@@ -133,11 +139,13 @@ func (t *transmission) resizeLocked(bytes int64) {
 
 // wireBytes returns the part of the scheduler's window that the batch takes.
 func (t *transmission) wireBytes() int64 {
-	if t.window != nil {
+	if t.window != nil || t.apart > 0 {
 		return 0
 	}
-	return int64(float64(t.bytes) / t.compression)
+	return t.compressedBytes()
 }
+
+func (t *transmission) compressedBytes() int64 { return int64(float64(t.bytes) / t.compression) }
 
 // headStart is how long lower priorities still keep to half the window after live data has opened its way. Otherwise
 // the other half could reach the connection before its request does.
@@ -162,12 +170,9 @@ func (t *transmission) sending() {
 
 // chargeLocked replaces the permit's charge to rate and budget.
 func (t *transmission) chargeLocked(bytes int64) {
-	s, now := t.entry.scheduler, time.Now()
+	s := t.entry.scheduler
 	if t.profile == s.profile {
-		s.rate.take(now, bytes-t.charged)
-		if t.shared {
-			s.share.take(now, bytes-t.charged)
-		}
+		t.chargeRateLocked(bytes - t.charged)
 	}
 	s.quota.add(t.profile, bytes-t.charged)
 	t.charged = bytes
@@ -177,12 +182,41 @@ func (t *transmission) chargeLocked(bytes int64) {
 // Those may belong to other batches, so the fresh share keeps the estimate.
 func (t *transmission) chargeWireLocked(wire uint64) {
 	u := &t.sender.charges
-	cost := max(wire, u.wire) - u.wire
-	u.wire += cost
-	u.ahead += int64(cost)
+	cost := int64(max(wire, u.wire) - u.wire)
+	if u.prepaid > 0 { // the sender may or may not have counted those batches
+		cost = t.charged
+	}
+	u.wire += uint64(cost)
+	u.ahead += cost
 	t.shared = false
-	t.chargeLocked(int64(cost))
+	t.chargeLocked(cost)
 	t.charged = 0
+}
+
+// prepayLocked charges the wire bytes of a long upload in advance. As an estimate they would count twice while it lasts,
+// because the sender and its Link count them too.
+func (t *transmission) prepayLocked(bytes int64) {
+	s, u := t.entry.scheduler, &t.sender.charges
+	t.prepaid = true
+	u.prepaid++
+	t.chargeLocked(bytes)
+	t.chargeWireLocked(0)
+	headers := s.billed(bytes) - bytes
+	s.quota.add(t.profile, headers)
+	u.ahead += headers
+}
+
+// settlePrepaidLocked ends a prepayment. The last one refunds what has been charged beyond the sender's count.
+func (t *transmission) settlePrepaidLocked(wire uint64) {
+	u := &t.sender.charges
+	u.prepaid--
+	if u.prepaid == 0 && wire < u.wire {
+		excess := int64(u.wire - wire)
+		t.chargeRateLocked(-excess)
+		excess = min(excess, u.ahead) // the Link has counted the rest
+		t.entry.scheduler.quota.add(t.profile, -excess)
+		u.wire, u.ahead = wire, u.ahead-excess
+	}
 }
 
 // enlarge reports whether the permit may take bytes of memory and of the window. A batch has at least one message, which
@@ -219,12 +253,14 @@ func (t *transmission) weigh(read, outgoing int) {
 		if probe { // it sends one message
 			outgoing /= t.outgoing
 		}
-		if probe || t.sparse {
+		if (probe || t.sparse) && t.apart == 0 {
 			t.unsent = int64(read - outgoing)
 			t.queue.bufferedBytes += t.unsent
 		}
 		t.resizeLocked(int64(read) - t.unsent)
-		t.chargeLocked(int64(outgoing))
+		if !t.prepaid {
+			t.chargeLocked(int64(outgoing))
+		}
 	})
 }
 
@@ -243,7 +279,7 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 		// The sender has its own timeouts, which allow for slow links.
 		t.extension = 30*stallAfter + time.Duration(s.window.Bytes()+t.bytes)*time.Millisecond
 	})
-	b.Sending = t.sending
+	b.Sending, b.Apart = t.sending, t.apart
 	b.Dates = &t.corrections
 	if t.owner != t.entry.scheduler {
 		b.Ledger = t.owner.deliveries
@@ -284,6 +320,9 @@ func (t *transmission) complete(r forward.Result) {
 	var remedies []forward.Remedy
 	wire := t.sender.Stats().WireBytes
 	t.locked(func(s *scheduler) {
+		if t.prepaid {
+			t.settlePrepaidLocked(wire)
+		}
 		t.chargeWireLocked(wire)
 		s.setRateLocked()
 		// Not after a failure, or a topic that gets no responses would keep the whole window.
@@ -363,7 +402,9 @@ func (t *transmission) leaveWindowLocked() {
 		if t.sentAt.IsZero() {
 			t.flow.preparing -= t.wireBytes()
 		}
-		if t.probe != nil {
+		if t.apart > 0 {
+			t.freeConnectionLocked()
+		} else if t.probe != nil {
 			t.probe.probing = false
 		}
 	}

@@ -45,6 +45,7 @@ type WaitingMessage struct {
 	Series  string    `json:"series,omitempty"`  // of a relayed request, between the marks of a quotation
 
 	dropAdvice string // how to drop the series
+	unpaid     bool   // the budget is the cause
 }
 
 // Location returns the topic, queue and offset for people.
@@ -72,7 +73,7 @@ func (b *blocker) describe() WaitingMessage {
 	q := b.forwarder.queue
 	return WaitingMessage{
 		Topic: q.Topic(), Queue: q.ID(), Offset: b.offset, Since: clock.Redate(b.since), Reason: b.reason,
-		Command: b.forwarder.skipCommand(b.offset), Series: redact.Quote(b.series), dropAdvice: b.dropAdvice(),
+		Command: b.forwarder.skipCommand(b.offset), Series: redact.Quote(b.series), dropAdvice: b.dropAdvice(), unpaid: b.unpaid,
 	}
 }
 
@@ -166,6 +167,10 @@ func withWaiting(found health.List, u *UpstreamStatus) health.List {
 	byProblem := map[int][]WaitingMessage{}
 	for _, m := range u.Waiting.Messages {
 		if !m.Overdue {
+			continue
+		}
+		if m.unpaid {
+			found = append(found, m.overBudget(u.Name))
 			continue
 		}
 		route := u.Name + "/" + m.Topic

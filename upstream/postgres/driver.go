@@ -139,7 +139,7 @@ func (d *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: d.destination, UseLedger: d.UseLedger, Link: d.pool.link, UseSecret: d.pool.usePassword,
 		Sharing: &forward.Sharing{SameTarget: d.sameTarget, Session: d.session(), Store: d.store},
-		Confirm: d.Audit, Problems: d.problems,
+		Confirm: d.Audit, Problems: d.problems, LargeApart: true, BodyBytes: d.bodyBytes,
 		Verify: func(ctx context.Context, _ string) error { return d.verify(ctx) },
 		Probe: func(ctx context.Context) error {
 			d.positions.current.Store(false)

@@ -14,12 +14,13 @@ import (
 
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/sched/longlock"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/postgres/pgtarget"
 )
 
 // maxConnections bounds the transactions in progress. Each connection is a process at the server, which has one more
-// while a login ends an abandoned one.
-const maxConnections = 4
+// while a login ends an abandoned one. Large messages leave one for the others.
+const maxConnections = forward.MaxLarge + 1
 
 var errStopped = errors.New("the sender has stopped")
 

@@ -63,6 +63,16 @@ func (r *row) setBody(body []byte, declared string) {
 	}
 }
 
+// bodyBytes is forward.Features.BodyBytes.
+func (d *Driver) bodyBytes(m *message.Message, _ forward.Compression) int {
+	var r row
+	r.setBody(m.Body, declaredCharset(m.Properties))
+	if d.ownsTable() {
+		return len(r.body) + len(r.rawBody)
+	}
+	return len(r.body) + 2*len(r.rawBody) // a jsonArray has it in hexadecimal
+}
+
 // plainText returns a body in UTF-8, without a byte order mark and the final zeros of a C string.
 func plainText(body []byte, declared string) []byte {
 	// A body in an unsupported charset stays as it is.

@@ -18,10 +18,10 @@ import (
 // brokerConn is the connection for idempotent produce requests to one address, and what is known about
 // the broker there.
 type brokerConn struct {
-	s     *Driver
-	addr  string
-	meter *link.Meter
-	quiet quietState
+	s      *Driver
+	addr   string
+	meters [1 + forward.MaxLarge]*link.Meter // as Driver.remotes
+	quiet  quietState
 
 	downlinksChanged wake.Signal // wakes keepAlive
 
@@ -48,8 +48,11 @@ func (s *Driver) conn(addr string) *brokerConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.conns[addr] == nil {
-		s.conns[addr] = &brokerConn{s: s, addr: addr, meter: link.NewMeter(s.o.Timeout), downlinksChanged: wake.NewSignal()}
+		s.conns[addr] = &brokerConn{s: s, addr: addr, downlinksChanged: wake.NewSignal()}
 		s.conns[addr].quiet.init()
+		for apart := range s.remotes {
+			s.conns[addr].meters[apart] = link.NewMeter(s.o.Timeout)
+		}
 	}
 	return s.conns[addr]
 }
@@ -57,11 +60,12 @@ func (s *Driver) conn(addr string) *brokerConn {
 // meteredNetwork gives each connection to the meter of its broker.
 type meteredNetwork struct {
 	*link.Link
-	s *Driver
+	s     *Driver
+	apart int
 }
 
 func (n meteredNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return n.Connect(ctx, addr, nil, n.s.conn(addr).meter)
+	return n.Connect(ctx, addr, nil, n.s.conn(addr).meters[n.apart])
 }
 
 // reply is the outcome of a call.
@@ -70,20 +74,34 @@ type reply struct {
 	err  error
 }
 
+// A pendingCall is a request in flight.
+type pendingCall struct {
+	replied chan reply
+	apart   int // see forward.Batch.Apart
+}
+
 // start sends a request and keeps no reference to it. The meter ends calls on a silent connection.
-func (c *brokerConn) start(ctx context.Context, req *protocol.Command) chan reply {
+func (c *brokerConn) start(ctx context.Context, req *protocol.Command) pendingCall {
+	return c.startOn(ctx, req, 0)
+}
+
+// startOn is start on the connection that forward.Batch.Apart names.
+func (c *brokerConn) startOn(ctx context.Context, req *protocol.Command, apart int) pendingCall {
 	req.Coding = protocol.Binary
 	size := frameBytes + len(req.Body)
 	for _, f := range req.Fields {
 		size += fieldBytes + len(f.Key) + len(f.Value)
 	}
-	remote, meter, via := c.s.remote, c.meter, c.borrowSession(ctx, size)
+	remote, meter, via := c.s.remotes[apart], c.meters[apart], (*session)(nil)
+	if apart == 0 {
+		via = c.borrowSession(ctx, size)
+	}
 	if via != nil {
 		remote, meter = c.s.client.Remote(), via.meter()
 	}
 	began := time.Now()
 	meter.Begin(size)
-	compressed := c.reliesOnTunnel()
+	compressed := apart == 0 && c.reliesOnTunnel()
 	if compressed {
 		meter.CountCompressed(size, c.s.CountWire)
 	}
@@ -102,32 +120,37 @@ func (c *brokerConn) start(ctx context.Context, req *protocol.Command) chan repl
 			err = fmt.Errorf("%w from %s within %s", forward.ErrUnanswered, c.addr, c.s.o.Timeout)
 		}
 		meter.End(size)
-		c.quiet.end(via, size, err)
+		if apart == 0 {
+			c.quiet.end(via, size, err)
+		}
 		unsent.Store(errors.Is(err, remoting.ErrNotSent))
 		replied <- reply{resp, err}
 	})
 	if !compressed && !unsent.Load() {
 		c.s.CountWire(size)
 	}
-	return replied
+	return pendingCall{replied, apart}
 }
 
 // reliesOnTunnel reports whether a tunnel's compression decides what small requests cost. It does not if the broker
 // limits the rate, because the broker sees them decompressed.
 func (c *brokerConn) reliesOnTunnel() bool {
 	s := c.quiet.via.Load()
-	return c.s.rate.Load() == 0 && (c.meter.Compresses() || s != nil && s.meter().Compresses())
+	return c.s.rate.Load() == 0 && (c.meters[0].Compresses() || s != nil && s.meter().Compresses())
 }
 
 // await returns the reply of a call.
-func (c *brokerConn) await(ctx context.Context, replied <-chan reply) (*protocol.Command, error) {
+func (c *brokerConn) await(ctx context.Context, call pendingCall) (*protocol.Command, error) {
 	select {
-	case r := <-replied:
+	case r := <-call.replied:
 		if r.err == nil && r.resp.ResponseCode() == protocol.GoAway {
-			c.s.remote.CloseConn(c.addr)
+			c.s.remotes[call.apart].CloseConn(c.addr)
 		}
 		return r.resp, r.err
 	case <-ctx.Done():
+		if call.apart > 0 { // or the rest of it would spend the link, and the next one would wait behind it
+			c.s.remotes[call.apart].CloseConn(c.addr)
+		}
 		return nil, ctx.Err()
 	}
 }

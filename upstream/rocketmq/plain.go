@@ -89,7 +89,7 @@ func (p *plainSend) release() {
 func (p *plainSend) Send() (int, error) {
 	defer p.release()
 	n, tail := p.req.count, p.s.Ledger().Tails().Ask(p.log)
-	resp, err := p.call(p.command())
+	resp, err := p.call(p.command(), p.t.Apart)
 	if err == nil {
 		err = p.checkStored(resp)
 	}
@@ -152,7 +152,7 @@ func (p *plainSend) pack() error {
 func (p *plainSend) checkTimer() error {
 	if limits := p.limits(); !limits.version.valid() && limits.maxDelay.or(math.MaxInt64) > 0 {
 		// Any response states the version, even one that denies the request.
-		if _, err := p.call(endRequest(p.target)); err != nil {
+		if _, err := p.call(endRequest(p.target), 0); err != nil {
 			return fmt.Errorf("cannot ask broker %s for its version: %w", p.target.BrokerName, err)
 		}
 	}
@@ -187,8 +187,8 @@ func (p *plainSend) group() string {
 }
 
 // call waits for the response to a request for as long as bytes move.
-func (p *plainSend) call(req *protocol.Command) (*protocol.Command, error) {
-	resp, err := p.conn.await(p.ctx, p.conn.start(p.ctx, req))
+func (p *plainSend) call(req *protocol.Command, apart int) (*protocol.Command, error) {
+	resp, err := p.conn.await(p.ctx, p.conn.startOn(p.ctx, req, apart))
 	if err == nil {
 		p.s.plain.limits.observeVersion(p.target.BrokerName, resp.Version)
 	}

@@ -29,10 +29,10 @@ func settled(t *forward.Tail) bool { return t.End > 0 && time.Since(t.AckedAt).A
 // period changes whenever the broker may have restarted: with each new connection, and with each loss,
 // because a connection to a proxy outlasts its brokers. It is 0 without a connection.
 func (c *brokerConn) period() uint64 {
-	if !c.meter.Connected() {
+	if !c.meters[0].Connected() {
 		return 0
 	}
-	return c.meter.Connections() + c.losses.Load()
+	return c.meters[0].Connections() + c.losses.Load()
 }
 
 // askOffset makes an offset request for a queue. known is false if the broker does not grant it.

@@ -115,7 +115,7 @@ func (c *brokerConn) borrowSession(ctx context.Context, size int) *session {
 		q.via.Store(c.usableSession())
 		// What has silenced or ended the session has probably dropped the other connection too.
 		if s := c.kept.Load(); s != nil && s.long && q.via.Load() == nil {
-			c.s.remote.CloseConn(c.addr)
+			c.s.remotes[0].CloseConn(c.addr)
 		}
 	}
 	s := q.via.Load()

@@ -22,9 +22,9 @@ type request struct {
 	target protocol.MessageQueue
 	slots  []forward.Slot
 
-	replied <-chan reply
-	stored  int // messages, once Wait has returned
-	err     error
+	call   pendingCall
+	stored int // messages, once Wait has returned
+	err    error
 }
 
 const (
@@ -66,11 +66,11 @@ func (r *request) Send() (n int, err error) {
 	derive := size <= smallBatch && r.conn.derives.Load() // it costs both ends a checksum, which a backlog is spared
 	body := f.load(&h, r.rest[:n], compression, derive)
 	r.t.WireBytes += frameBytes + len(body)
-	replied := r.conn.start(r.ctx, protocol.NewRequest(protocol.LandMessages, &h, body))
-	r.replied, r.slots, st.Next = replied, r.slots[:n], r.rest[n-1].QueueOffset+1
+	r.call = r.conn.startOn(r.ctx, protocol.NewRequest(protocol.LandMessages, &h, body), r.t.Apart)
+	r.slots, st.Next = r.slots[:n], r.rest[n-1].QueueOffset+1
 	select {
-	case early := <-replied:
-		replied <- early
+	case early := <-r.call.replied:
+		r.call.replied <- early
 		return n, early.err // do not dial again for each request
 	default:
 		return n, nil
@@ -91,7 +91,7 @@ func (r *request) Settle() forward.Response {
 
 // response returns how many messages of a request are stored, and why not all.
 func (r *request) response() (stored int, err error) {
-	resp, err := r.conn.await(r.ctx, r.replied)
+	resp, err := r.conn.await(r.ctx, r.call)
 	if errors.Is(err, remoting.ErrTooLarge) {
 		return 0, &forward.RejectedError{Reason: err.Error()}
 	}

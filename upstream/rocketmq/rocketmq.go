@@ -29,6 +29,7 @@ import (
 	"github.com/sluicemq/sluice/internal/net/link"
 	"github.com/sluicemq/sluice/internal/sched/wake"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/signature"
 	"github.com/sluicemq/sluice/remoting"
 	"github.com/sluicemq/sluice/sockets"
@@ -81,9 +82,10 @@ type Driver struct {
 	client   *client.Client
 	users    clientUsers // of client
 	producer *client.Producer
-	// remote has the connections that carry messages. They are not the client's, whose keep-alives
+	// remotes have the connections that carry messages. They are not the client's, whose keep-alives
 	// would time out behind a full window on a slow link and close the connection. See quiet.go for the exception.
-	remote  *remoting.Client
+	// They are indexed by forward.Batch.Apart. Those for large messages close before a NAT device can forget them.
+	remotes [1 + forward.MaxLarge]*remoting.Client
 	frames  sync.Pool // of *frame
 	plain   plainState
 	replies replyRelay
@@ -126,7 +128,7 @@ func New(o Options) (*Driver, error) {
 	}
 	c, err := client.New(client.Options{
 		NameServers: o.NameServers, Network: sessionNetwork{l}, TLS: o.TLS, Signer: o.Signer, RouteInterval: o.RouteInterval, Logger: o.Logger,
-		CallTimeout: o.Timeout, OnDeposed: func(addr string) { s.remote.Abandon(addr); s.replies.abandon(addr) }, OnOutcome: observe,
+		CallTimeout: o.Timeout, OnDeposed: s.abandon, OnOutcome: observe,
 		Handlers: handlers, Quiet: true, AskChanges: s.askChanges,
 	})
 	if err != nil {
@@ -145,10 +147,16 @@ func New(o Options) (*Driver, error) {
 	s.cluster = int64(xxhash.Sum64String(s.Destination()))
 	s.Core = forward.New(s, o.Logger)
 	s.users.started, s.sessionEnded = make(chan struct{}), wake.NewSignal()
-	s.remote = remoting.NewClient(remoting.ClientOptions{
-		Network: meteredNetwork{l, s}, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe, Table: handlers,
-		WriteTimeout: 24 * time.Hour, // the network's meters end a write that makes no progress
-	})
+	for apart := range s.remotes {
+		options := remoting.ClientOptions{
+			Network: meteredNetwork{l, s, apart}, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe, Table: handlers,
+			WriteTimeout: 24 * time.Hour, // the network's meters end a write that makes no progress
+		}
+		if apart > 0 {
+			options.IdleTimeout = quietAfter
+		}
+		s.remotes[apart] = remoting.NewClient(options)
+	}
 	s.replies = replyRelay{group: o.Group, logger: o.Logger, admitted: map[string]time.Time{}, options: remoting.ClientOptions{
 		Network: o.Network, TLS: o.TLS, Signer: o.Signer, Logger: o.Logger, ConnectTimeout: o.Timeout, OnOutcome: observe,
 	}}
@@ -168,7 +176,9 @@ func (s *Driver) Serve(ctx context.Context) error {
 	}
 	defer s.users.leave()
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return s.remote.Run(ctx) })
+	for _, remote := range s.remotes {
+		group.Go(func() error { return remote.Run(ctx) })
+	}
 	group.Go(func() error { return s.replies.run(ctx) })
 	group.Go(func() error { s.reconnect(ctx); return nil })
 	return group.Wait()
@@ -177,11 +187,24 @@ func (s *Driver) Serve(ctx context.Context) error {
 // Features implements forward.Sender.
 func (s *Driver) Features() forward.Features {
 	return forward.Features{
-		Destination: s.Destination(), UseLedger: s.UseLedger, Link: s.link,
+		Destination: s.Destination(), UseLedger: s.UseLedger, Link: s.link, LargeApart: true, BodyBytes: s.bodyBytes,
 		Probe: s.Probe, Verify: s.Verify, VerifySluice: s.verifySluice, AskTime: s.askTime, Queues: s.Queues, CanDelay: s.CanDelay, Rerouted: s.Rerouted, Tally: s.Tally,
 		Rate: s.rate.Load, Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
 		UseAgent: func(a fleet.Agent) { s.agent = a }, Enrolled: s.agent != nil, Denial: s.denial, Downlinks: fetcher{s},
 	}
+}
+
+// bodyBytes is forward.Features.BodyBytes. Until a broker is known to be Sluice, it assumes plain sends.
+func (s *Driver) bodyBytes(m *message.Message, c forward.Compression) int {
+	s.mu.Lock()
+	for _, conn := range s.conns {
+		kept := conn.kept.Load()
+		if c == forward.Auto && conn.unsupportedAt.Load() == nil && (conn.identity.Load() != nil || kept != nil && kept.long) {
+			c = forward.Zstd
+		}
+	}
+	s.mu.Unlock()
+	return c.ShrunkBytes(m.Body)
 }
 
 // Rerouted returns a channel that is closed when a master has been replaced.
@@ -193,7 +216,17 @@ func (s *Driver) Reset(r forward.Remedy) {
 		s.client.ForgetRoutes()
 	}
 	s.client.Remote().CloseConns()
-	s.remote.CloseConns()
+	for _, remote := range s.remotes {
+		remote.CloseConns()
+	}
+}
+
+// abandon fails the requests to a master that has been replaced.
+func (s *Driver) abandon(addr string) {
+	for _, remote := range s.remotes {
+		remote.Abandon(addr)
+	}
+	s.replies.abandon(addr)
 }
 
 // Queues is the number of queues that can be written upstream, 0 when no name
