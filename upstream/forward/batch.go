@@ -102,6 +102,9 @@ type Batch struct {
 	// Apart is 0, or numbers the connection for a batch of one large message, up to MaxLarge. No other batch in flight has
 	// that number or the same source. See Features.LargeApart.
 	Apart int
+	// Shrinks says that the caller relies on Features.BodyBytes, by which the first message gets smaller. A driver that has
+	// learned otherwise since returns ErrRestart.
+	Shrinks bool
 	// Transform is equal for routes that change a message in the same way.
 	Transform string
 	// MayProbe says that the caller obeys Result.Probe and the pauses of a Result. Probe says that this batch is the probe.

@@ -23,11 +23,8 @@ type hold struct {
 	live   bool
 	bytes  int64 // on the wire
 	since  time.Time
-	unpaid bool // the budget was the cause at the last look
-
-	// The message is read again at until, after a reload, and once the server is reached. It may have another size or fate then.
-	until   time.Time
-	reached bool
+	until  time.Time // when it is read again, as after a reload; it may have another size or fate then
+	unpaid bool      // the budget was the cause at the last look
 }
 
 // admit reports whether the last message of b may be sent, and otherwise takes it out. first means that no message of the
@@ -40,7 +37,8 @@ func (t *transmission) admit(b *buffer, first bool, c forward.Compression) (ok b
 	case t.looksAhead: // a candidate for the probe
 		t.locked(func(s *scheduler) { ok = s.billed(int64(bytes)) <= s.allowanceLocked().of(t.flow.priority, t.live) })
 	case first:
-		ok = t.admitAlone(t.wireSize(m, c))
+		wire := t.wireSize(m, c)
+		ok, t.shrinks = t.admitAlone(wire), wire < int64(bytes)
 	}
 	if !ok {
 		b.dropLast()
@@ -67,7 +65,7 @@ func (t *transmission) admitAlone(bytes int64) (ok bool) {
 		t.chargeLocked(0)
 		h := &hold{
 			class: t.flow.class, track: t.track, offset: t.from, live: t.live, bytes: bytes, since: now,
-			until: now.Add(min(s.allowanceLocked().again, time.Hour)), reached: s.reachedLocked(),
+			until: now.Add(min(s.allowanceLocked().again, time.Hour)),
 		}
 		apart, wait := e.goesApartLocked(bytes), e.delayLocked(h, now)
 		switch {
@@ -111,19 +109,13 @@ func (e *entry) delayLocked(h *hold, now time.Time) (wait time.Duration) {
 
 // heldForLocked returns how long the entry must rest for its hold. It drops one that is out of date.
 func (e *entry) heldForLocked(d demand, now time.Time) time.Duration {
-	s, h := e.scheduler, e.hold
+	h := e.hold
 	if h == nil {
 		return 0
 	}
-	if d.fronts[h.track] != h.offset || d.class != h.class || !now.Before(h.until) || !h.reached && s.reachedLocked() {
+	if d.fronts[h.track] != h.offset || d.class != h.class || !now.Before(h.until) {
 		e.hold = nil
 		return 0
 	}
 	return e.delayLocked(h, now)
-}
-
-// reachedLocked reports whether the sender has found its server, and so knows how it will encode a message.
-func (s *scheduler) reachedLocked() bool {
-	c := &s.sender.Load().contact
-	return !c.pending && c.err == nil
 }

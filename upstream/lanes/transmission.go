@@ -58,6 +58,7 @@ type transmission struct {
 
 	corrections timestamps.View
 	refusal     *refusal   // nil unless its first message is held
+	shrinks     bool       // see forward.Batch
 	unprepared  error      // why the batch must not be sent; see scheduler.run
 	owner       *scheduler // whose ledger has the delivery state of the batch; see chooseLedger
 
@@ -279,7 +280,7 @@ func (t *transmission) start(b forward.Batch) (pending forward.Pending) {
 		// The sender has its own timeouts, which allow for slow links.
 		t.extension = 30*stallAfter + time.Duration(s.window.Bytes()+t.bytes)*time.Millisecond
 	})
-	b.Sending, b.Apart = t.sending, t.apart
+	b.Sending, b.Apart, b.Shrinks = t.sending, t.apart, t.shrinks
 	b.Dates = &t.corrections
 	if t.owner != t.entry.scheduler {
 		b.Ledger = t.owner.deliveries

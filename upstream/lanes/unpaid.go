@@ -30,7 +30,7 @@ func (e *entry) refusalLocked(h *hold) *refusal {
 		s.endOutageLocked()
 	}
 	cost, most := s.billed(h.bytes), s.mostPerDayLocked(h.priority)
-	r := &refusal{unpaid: true, never: cost > most && h.reached}
+	r := &refusal{unpaid: true, never: cost > most}
 	if cost <= most {
 		most = max(s.allowanceLocked().of(h.priority, h.live), 0)
 	}

@@ -40,6 +40,7 @@ func (c *brokerConn) requestCursor(ctx context.Context, n *forward.Note, topic, 
 		err = resp.DecodeHeader(&cursor.Cursor)
 	}
 	if err == nil {
+		c.unsupportedAt.Store(nil)
 		c.maxBody.Store(cursor.MaxBody)
 		_, derives := resp.Fields.Get(protocol.FieldDerives)
 		c.derives.Store(derives)

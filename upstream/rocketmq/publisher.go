@@ -46,6 +46,9 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 			return forward.Caps{}, forward.ErrRestart
 		}
 		idempotent, err := p.open()
+		if err == nil && !idempotent && p.t.Shrinks && p.t.Compression == forward.Auto {
+			err = fmt.Errorf("%w: plain sends do not compress it", forward.ErrRestart)
+		}
 		if err != nil || !idempotent {
 			return forward.Caps{Dedup: forward.DedupNone}, err
 		}

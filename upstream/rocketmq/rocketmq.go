@@ -194,16 +194,17 @@ func (s *Driver) Features() forward.Features {
 	}
 }
 
-// bodyBytes is forward.Features.BodyBytes. Until a broker is known to be Sluice, it assumes plain sends.
+// bodyBytes is forward.Features.BodyBytes. It assumes Sluice brokers until one takes only plain sends.
 func (s *Driver) bodyBytes(m *message.Message, c forward.Compression) int {
+	plain := false
 	s.mu.Lock()
 	for _, conn := range s.conns {
-		kept := conn.kept.Load()
-		if c == forward.Auto && conn.unsupportedAt.Load() == nil && (conn.identity.Load() != nil || kept != nil && kept.long) {
-			c = forward.Zstd
-		}
+		plain = plain || conn.unsupportedAt.Load() != nil
 	}
 	s.mu.Unlock()
+	if c == forward.Auto && !plain {
+		c = forward.Zstd
+	}
 	return c.ShrunkBytes(m.Body)
 }
 
