@@ -35,6 +35,7 @@ type Meter struct {
 	armed       bool
 	movedAt     time.Time     // time of the last progress
 	received    int64         // bytes that the peer had received at movedAt
+	queued      int64         // bytes that it had not received at the last sample
 	answeredAt  int64         // bytes that had been written at the last response; see sampleLocked
 	small       int           // size of the largest other request since none was outstanding
 	mutedUntil  time.Time     // see Mute
@@ -61,7 +62,7 @@ func (m *Meter) Wrap(c net.Conn) net.Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.conn, m.movedAt, m.received, m.answeredAt, m.mutedUntil = w, time.Now(), 0, 0, time.Time{}
-	m.allowed, m.exceeded = 0, 0
+	m.allowed, m.exceeded, m.queued = 0, 0, 0
 	m.connections++
 	return w
 }
@@ -199,14 +200,18 @@ func (m *Meter) armLocked(d time.Duration) {
 // beyond the oldest request are no progress, or new traffic would hide a server that never responds.
 // That request ends at most its own size after the bytes written before the last response.
 func (m *Meter) sampleLocked() (flushed bool) {
-	queued := rawsocket.Unsent(m.conn.Conn)
-	if received := m.conn.written.Load() - queued; received > m.received {
-		if m.received < m.answeredAt+int64(m.largestLocked()) {
-			m.movedAt = time.Now()
-		}
-		m.received = received
+	m.observeLocked(rawsocket.Unsent(m.conn.Conn))
+	return m.queued == 0
+}
+
+// observeLocked takes the bytes in the kernel's queue. Those of a blocked write are not counted as written yet, so
+// only a shorter queue shows progress then.
+func (m *Meter) observeLocked(queued int64) {
+	received := m.conn.written.Load() - queued
+	if (received > m.received || queued < m.queued) && m.received < m.answeredAt+int64(m.largestLocked()) {
+		m.movedAt = time.Now()
 	}
-	return queued == 0
+	m.received, m.queued = max(m.received, received), queued
 }
 
 func (m *Meter) check() {

@@ -51,6 +51,30 @@ func TestALargeRequestCrossesASlowLink(t *testing.T) {
 	})
 }
 
+func TestAShrinkingQueueIsProgressWhileAWriteIsBlocked(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		const size = 1 << 20
+		m := NewMeter(time.Hour)
+		peer(t, m, 1, 0)
+		m.Begin(size)
+		defer m.End(size)
+		m.conn.written.Store(2 * writeChunk)
+		for _, sample := range []struct {
+			queued int64
+			moved  bool
+		}{{100_000, true}, {160_000, false}, {150_000, true}, {150_000, false}} {
+			time.Sleep(time.Second)
+			m.mu.Lock()
+			m.observeLocked(sample.queued)
+			moved := time.Since(m.movedAt) == 0
+			m.mu.Unlock()
+			if moved != sample.moved {
+				t.Errorf("progress with %d bytes queued: %t", sample.queued, moved)
+			}
+		}
+	})
+}
+
 func TestALinkThatStopsIsClosed(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		const size = 256 << 10
