@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -273,9 +274,9 @@ func TestReportsTakeAHundredthOfTheBudgetAndEndWithIt(t *testing.T) {
 		if perDay := (link.bytes.Load() - before) * int64(24*time.Hour/e.Interval); perDay == 0 || perDay > budget/100 {
 			t.Fatalf("a report every %s takes %d bytes a day", e.Interval, perDay)
 		}
-		for range budget/(60<<10) + 2 {
-			edge.must("orders", noise(60<<10))
-			time.Sleep(100 * time.Millisecond)
+		for _, size := range slices.Concat(slices.Repeat([]int{60 << 10}, budget/(64<<10)-1), slices.Repeat([]int{1 << 10}, 400)) {
+			edge.must("orders", noise(size)) // only small messages use up the last of a budget
+			time.Sleep(20 * time.Millisecond)
 		}
 		if used := edge.usedToday(); used < budget {
 			t.Fatalf("only %d bytes were used", used)

@@ -53,8 +53,8 @@ func TestVitalsLeaveOutAnUpstreamWithoutBudget(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		edge, _ := startReporting(t, startCluster(t).namesrv, "plant7", lanes.Profile{DailyBudget: 64 << 10})
 		wantVitals(t, edge, "core", map[string]error{"the sidecar": nil, "upstream core": nil})
-		for range 3 {
-			edge.must("orders", noise(60<<10))
+		for range 64 {
+			edge.must("orders", noise(1<<10))
 			time.Sleep(100 * time.Millisecond)
 		}
 		wantVitals(t, edge, "core", map[string]error{"the sidecar": nil})
