@@ -44,3 +44,5 @@ sidecar:
 		t.Errorf("the limit is %d MiB", limit>>20)
 	}
 }
+
+func TestScaleFile(t *testing.T) { checkFile(t, 1e9) }
