@@ -92,6 +92,7 @@ var fleetAlarms = map[string]cause{
 	"clone-refused":     cloned,
 	"clones-take-turns": cloned,
 	"rolled-back":       lostDisk | cloned,
+	limitCode:           fullDisk | shortOfSpace, // see reportsTooLarge
 }
 
 // watch fails the run at the first false alarm.
@@ -115,6 +116,8 @@ func (h *host) falseAlarm() error {
 		switch {
 		case p.Code == health.Standby.Code, slices.Contains(replicationProblems, p.Code), slices.Contains(outageProblems, p.Code):
 		case p.Code == "store-full" && strings.Contains(p.Cause, rewritingDelayed):
+		case p.Code == deadLettersCode && p.Subject == directoryUpstream: // dropBrokenUploads checks each
+		case h.site.reportsTooLarge(p):
 		case alarms[p.Code]&events == 0:
 			return fmt.Errorf("false alarm: %w", h.describe(p))
 		}
@@ -136,6 +139,9 @@ func (s *soak) healthy(time.Time) (all error) {
 			if p.Code == gapCode {
 				all = errors.Join(all, h.dismissGap(p))
 			}
+			if p.Code == deadLettersCode {
+				all = errors.Join(all, s.dropBrokenUploads())
+			}
 			if p.Code == replacedCode {
 				all = errors.Join(all, h.command("status", "dismiss", p.Subject, "--yes"))
 			}
@@ -144,7 +150,7 @@ func (s *soak) healthy(time.Time) (all error) {
 				h.logf("the operator dismisses: %v", h.describe(p))
 				all = errors.Join(all, h.command("status", "dismiss", "timestamps", "--yes"))
 			}
-			if p.Code != health.Standby.Code {
+			if p.Code != health.Standby.Code && !h.site.reportsTooLarge(p) {
 				all = errors.Join(all, h.describe(p))
 			}
 		}

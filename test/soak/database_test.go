@@ -96,7 +96,7 @@ func (d *database) rows(topic string) (map[ledger.ID]int, error) {
 	return counts, err
 }
 
-// gapsInDatabase checks that the other rows are gap records for deleted commands, and that each edge with a gap has one.
+// gapsInDatabase checks that the other rows are gap records for deleted commands or dropped uploads, and that each edge with a gap has one.
 // An edge that lists none may have one too, from a disk that it has lost.
 func (s *soak) gapsInDatabase(time.Time) error {
 	rows, err := s.database.query(`SELECT DISTINCT origin, topic, body->>'topic', body->>'cause' FROM readings
@@ -111,6 +111,10 @@ func (s *soak) gapsInDatabase(time.Time) error {
 		} else if len(at.gapsSeen) > 0 {
 			return fmt.Errorf("the database lacks the gap record of %s among %q", at.name, rows)
 		}
+	}
+	if s.directory.count((*file).hasLetter) > 0 { // the core records that the operator has dropped one
+		record := strings.Join([]string{"", streams.GapTopic, files, droppedCause}, "|")
+		rows = slices.DeleteFunc(rows, func(row string) bool { return strings.HasSuffix(row, record) })
 	}
 	if len(rows) > 0 {
 		return fmt.Errorf("the database has rows that no fault justifies: %q", rows)

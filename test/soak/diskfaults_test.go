@@ -25,6 +25,7 @@ func wipeEdge(st step) {
 	st.consumer.seek(ledger.Offsets{})
 	st.checkLedger()
 	st.ledger.Wipe(st.name)
+	st.directory.excuse(st.name, time.Time{})
 	h.disk.Replace()
 	st.causes.add(refused)
 	st.installToken()
@@ -45,7 +46,7 @@ func (st step) rollBack(times int, meanwhile func()) {
 	defer st.backups.RUnlock()
 	h := st.victim()
 	st.backUpDrained(h)
-	kept := st.consumer.position()
+	kept, backedUp := st.consumer.position(), time.Now()
 	start(h)
 	for range times {
 		started := time.Now()
@@ -56,6 +57,7 @@ func (st step) rollBack(times int, meanwhile func()) {
 		st.consumer.seek(kept)
 		st.checkLedger()
 		st.ledger.Restore(st.name, kept)
+		st.directory.excuse(st.name, backedUp)
 		h.restoreBackup()
 		st.startOnOtherDisk(h)
 	}

@@ -24,6 +24,7 @@ const (
 	commands = "commands"
 	bulk     = "bulk"   // has only the route, except in the fault "absent group"
 	probes   = "probes" // see unattended_test.go
+	files    = "files"
 
 	probeGroup = "probing"
 )
@@ -45,8 +46,10 @@ reload: {watch: false, window: {reloaded}}
 broker:
   max_message: 16KiB
   store: {segment: 256KiB, max_bytes: 3MiB}
-  upstreams: {db: {url: "postgres://postgres@{database}/postgres", table: readings, timeout: {reloaded}}}
-  routes: [{topics: [readings, bulk, probes], upstream: db}]
+  upstreams:
+    db: {url: "postgres://postgres@{database}/postgres", table: readings, timeout: {reloaded}}
+    files: {url: "file://{dir}/files"}
+  routes: [{topics: [readings, bulk, probes], upstream: db}, {topics: [files], upstream: files}]
 `
 	sidecarConfig = `reload: {watch: false, window: 3s}
 sidecar:
@@ -55,7 +58,10 @@ sidecar:
   default_queues: 2
   store: {segment: 128KiB, max_bytes: 2MiB}
   inputs: {rocketmq: {listen: "{ip}:9800", anonymous: true}, http: {listen: "{ip}:9801", anonymous: true}}
-  streams: [{name: probes, topics: [probes, bulk], ttl: 6h}, {name: default, retain_for: [` + consumerGroup + `]}]
+  streams:
+    - {name: probes, topics: [probes, bulk], ttl: 6h}
+    - {name: files, topics: [files], priority: -10}
+    - {name: default, retain_for: [` + consumerGroup + `]}
   upstreams: {core: {kind: rocketmq, token: "${file:{token}}", timeout: {reloaded}}}
   downlinks: {commands: {upstream: core, from: commands, tags: "all || {site}"}}
 `
@@ -108,7 +114,7 @@ func (s *soak) startCore() {
 	s.must(err)
 	start(s.core.hosts...)
 	s.core.awaitInSync()
-	for _, topic := range []string{readings, commands, bulk, probes} {
+	for _, topic := range []string{readings, commands, bulk, probes, files} {
 		s.await("the topic "+topic, func() error { return first.command("topic", "create", topic, "--queues", "2") })
 	}
 	password, err := os.ReadFile(s.path("admin.secret"))

@@ -15,16 +15,17 @@ import (
 // A soak is the layout under test, and what is known about it.
 type soak struct {
 	*run
-	network  *netns.Network
-	core     *site
-	edges    []*site
-	ledger   ledger.Ledger
-	database *database
-	claims   claims
-	settled  time.Time      // the end of the last round's checks
-	fetched  ledger.Offsets // of the core; no edge needs a command before them
-	peaks    map[string]int // by the name of a resource
-	nights   atomic.Int64   // their total length in ns
+	network   *netns.Network
+	core      *site
+	edges     []*site
+	ledger    ledger.Ledger
+	database  *database
+	directory *directory
+	claims    claims
+	settled   time.Time      // the end of the last round's checks
+	fetched   ledger.Offsets // of the core; no edge needs a command before them
+	peaks     map[string]int // by the name of a resource
+	nights    atomic.Int64   // their total length in ns
 	// backups is held for reading while the backup of an edge is in use. Two rotations would outdate its key.
 	backups sync.RWMutex
 }
@@ -48,6 +49,7 @@ var checks = []struct {
 	{"each reading handled by a worker, or as a dead letter if it is poison", (*soak).workedOff},
 	{"the core's readings in the database", (*soak).inDatabase},
 	{"the edges' gap records in the database", (*soak).gapsInDatabase},
+	{"the files in the directory", (*soak).inDirectory},
 	{"a status without problems", (*soak).healthy},
 	{"true states of commands", (*soak).statesTrue},
 	{"resources within their limits", (*soak).bounded},
@@ -59,12 +61,14 @@ func TestSoak(t *testing.T) {
 	possible := chooseBinary(t)
 	s := &soak{run: newRun(t), peaks: map[string]int{}, claims: claims{heard: map[claim]time.Time{}}}
 	s.layOut()
+	s.makeDirectory()
 	defer s.finish()
 	s.startDatabase()
 	s.startCore()
 	s.startEdges()
 	s.startWorkers()
 	s.background.Go(s.watch)
+	s.background.Go(s.watchDirectory)
 	s.background.Go(s.followCommands)
 	for _, at := range s.sites() {
 		s.background.Go(at.consumer.run)
@@ -83,12 +87,17 @@ func TestSoak(t *testing.T) {
 	s.await("the last messages", func() error { return s.delivered(time.Now().Add(maxDelay)) })
 	s.await("the workers' last readings", func() error { return s.workedOff(time.Now().Add(maxDelay)) })
 	s.must(s.inDatabase(time.Now()))
+	s.await("the last files", func() error { return s.inDirectory(time.Now()) })
+	s.await("the last dead letters", s.dropBrokenUploads)
 	s.concludeRollouts()
 	s.await("a list of edges without problems", s.fleetHealthy)
 	for _, f := range flows {
 		if s.ledger.Acknowledged()[f.name] == 0 {
 			t.Errorf("no message of the flow %q was acknowledged", f.name)
 		}
+	}
+	if s.directory.count(func(f *file) bool { return f.seen }) == 0 {
+		t.Error("no file has arrived")
 	}
 }
 
@@ -121,6 +130,8 @@ func (s *soak) finish() {
 		s.t.Error(err)
 	}
 	s.t.Logf("acknowledged messages: %v", s.ledger.Acknowledged())
+	s.t.Logf("files: %d have arrived, and %d have had a dead letter",
+		s.directory.count(func(f *file) bool { return f.seen }), s.directory.count((*file).hasLetter))
 	s.t.Logf("checked states of commands: %v", s.claims.countByState())
 	s.t.Logf("most resources of a host: %v", s.peaks)
 	if s.t.Failed() {

@@ -76,6 +76,9 @@ func (s *soak) startTraffic() (stop func()) {
 			})
 		}
 	}
+	for _, at := range s.edges {
+		producers.Go(func() { at.uploadFiles(func() bool { return !stopped.Load() }) })
+	}
 	return func() {
 		stopped.Store(true)
 		producers.Wait()
