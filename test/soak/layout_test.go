@@ -129,6 +129,12 @@ func (s *soak) startEdges() {
 		start(at.hosts...)
 		at.connect(client.Options{NameServers: at.addresses(rocketMQPort)})
 	}
+	for _, at := range s.edges { // the core would rightly report an earlier command as unclaimed
+		s.await("the join of "+at.name, func() error {
+			_, err := at.listing()
+			return err
+		})
+	}
 }
 
 // issueToken makes the edge's only token, which has one use and outlasts the nights.
