@@ -108,6 +108,9 @@ func TestFileMayTakeHalfOfItsStream(t *testing.T) {
 					s.putFile("a", bytes.NewReader(fileOf(half)), size).want(t, http.StatusCreated, "")
 					s.upload("a", fileOf(half)).want(t, http.StatusOK, "") // a repeat needs no space
 					s.offer(half/2).want(t, http.StatusRequestEntityTooLarge, "stream files")
+					if !s.offer(half).retry || s.offer(half+1).retry {
+						t.Error("want Retry-After exactly for the file that fits once the backlog has gone")
+					}
 					wantFiles(t, s, up, fileOf(half))
 				}, fileStream(policy))
 			})

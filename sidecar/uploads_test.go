@@ -62,6 +62,7 @@ type uploadResult struct {
 	web.FileReceipt
 	Error  string `json:"error"`
 	status int
+	retry  bool // it has Retry-After
 }
 
 func (r uploadResult) want(t *testing.T, status int, text string) {
@@ -90,6 +91,7 @@ func (i *instance) putFile(path string, body io.Reader, size int, headers ...str
 		result.Error = err.Error()
 	}
 	result.status = response.StatusCode
+	result.retry = response.Header.Get("Retry-After") != ""
 	return result
 }
 

@@ -41,6 +41,9 @@ func (d *Door) putFile(w http.ResponseWriter, r *http.Request, c ingest.Client, 
 	over, isTooLarge := errors.AsType[*uploads.TooLargeError](err)
 	switch {
 	case isTooLarge:
+		if over.Transient {
+			w.Header().Set("Retry-After", "60")
+		}
 		return health.OverLimit("the size of a file", &statusError{http.StatusRequestEntityTooLarge, over.Coded})
 	case err != nil:
 		return err

@@ -13,7 +13,11 @@ import (
 )
 
 // A TooLargeError says that a file does not fit into the spool or into its stream.
-type TooLargeError struct{ Coded *protocol.Error }
+type TooLargeError struct {
+	Coded *protocol.Error
+	// Transient means that it may fit later, because a backlog or other files on the disk have the space.
+	Transient bool
+}
 
 func (e *TooLargeError) Error() string { return e.Coded.Remark }
 func (e *TooLargeError) Unwrap() error { return e.Coded }
@@ -61,8 +65,10 @@ func (t *Table) extend(u *openUpload, size int64) error {
 	all, ofStream := t.usageLocked(u, nil), t.usageLocked(u, u.claim.stream)
 	t.mu.Unlock()
 
-	free, reserve := t.spoolSpace(u.claim.unread)
-	inSpool, inStream := free+all.stored, t.streamSpace(u.claim.stream)+ofStream.stored
+	policy := u.claim.stream.Policy()
+	messages, bytes := t.o.Router.Streams.Held(u.claim.stream)
+	free, reserve := t.spoolSpace(t.o.Router.Streams.HeldBytes() + u.claim.unread)
+	inSpool, inStream := free+all.stored, t.streamSpace(policy, messages, bytes)+ofStream.stored
 	spoolLimit, streamLimit := inSpool-reserve, inStream
 	if size > granted {
 		spoolLimit, streamLimit = min(spoolLimit, inSpool/2), inStream/2
@@ -79,13 +85,17 @@ func (t *Table) extend(u *openUpload, size int64) error {
 	t.mu.Unlock()
 	place := "the spool (store.max_bytes, or its disk)"
 	if streamLimit < spoolLimit {
-		place = fmt.Sprintf("stream %s (max_bytes, max_messages)", u.claim.stream.Policy().Name)
+		place = fmt.Sprintf("stream %s (max_bytes, max_messages)", policy.Name)
 	}
 	if size <= granted {
 		return ingest.Unavailable(fmt.Errorf("other messages have taken the space for the file in %s", place))
 	}
-	return &TooLargeError{protocol.Errorf(protocol.MessageIllegal,
-		"the file has more than the %d bytes that fit now: uploads may take at most half of the free space of %s", limit, place)}
+	empty, _ := t.spoolSpace(0)
+	return &TooLargeError{
+		Coded: protocol.Errorf(protocol.MessageIllegal,
+			"the file has more than the %d bytes that fit now: uploads may take at most half of the free space of %s", limit, place),
+		Transient: t.o.Spool.DiskFull() || float64(size) <= min(empty-reserve, empty/2, t.streamSpace(policy, 0, 0)/2),
+	}
 }
 
 // A usage sums up some uploads in progress, in bytes.
@@ -105,20 +115,19 @@ func (t *Table) usageLocked(own *openUpload, stream *streams.Stream) (sum usage)
 	return sum
 }
 
-// spoolSpace returns how many more bytes the spool holds if they cannot be compressed. Within the last reserve bytes of
-// those it may begin to drop messages, because it uses only whole segments and makes space before it is full.
-func (t *Table) spoolSpace(unread int64) (free, reserve float64) {
+// spoolSpace returns how many bytes that cannot be compressed the spool takes besides held ones. Within the last reserve
+// bytes of those it may begin to drop messages, because it uses only whole segments and makes space before it is full.
+func (t *Table) spoolSpace(held int64) (free, reserve float64) {
 	capacity, ratio := t.o.Spool.Outlook()
 	ratio = max(ratio, 1)
 	size := float64(capacity) / ratio
 	segment := min(float64(t.o.Spool.SegmentBytes()), size/4)
-	return size - float64(t.o.Router.Streams.HeldBytes()+unread)/ratio, segment + max(size/8, segment)/2
+	return size - float64(held)/ratio, segment + max(size/8, segment)/2
 }
 
-// streamSpace returns how many more bytes of pieces the limits of a stream allow.
-func (t *Table) streamSpace(stream *streams.Stream) float64 {
-	p, free := stream.Policy(), math.Inf(1)
-	messages, bytes := t.o.Router.Streams.Held(stream)
+// streamSpace returns how many bytes of pieces the limits of a stream allow besides held messages and bytes.
+func (t *Table) streamSpace(p *streams.Policy, messages, bytes int64) float64 {
+	free := math.Inf(1)
 	if p.MaxBytes != deletion.Unlimited {
 		free = float64(p.MaxBytes - bytes)
 	}
