@@ -128,7 +128,7 @@ func newRoot(s streams) *cobra.Command {
   sluice run -c /etc/sluice/sluice.yaml
   sluice config check sluice.yaml`)
 	root.Long = `Sluice stores messages from local producers on disk, acknowledges them, and forwards them in order to
-RocketMQ, NATS JetStream, Kafka, PostgreSQL, MQTT or HTTP when the connection allows. It also runs as a
+RocketMQ, NATS JetStream, Kafka, PostgreSQL, MQTT, HTTP or a directory when the connection allows. It also runs as a
 RocketMQ-compatible broker and name server.
 
 Exit codes: 0 success, 1 failure, 2 wrong arguments or configuration.`

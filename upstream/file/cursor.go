@@ -85,7 +85,8 @@ func (d *Driver) open(ctx context.Context, source string) (opened forward.Cursor
 			return dir.changeLocked(ctx, source, func(c *cursor) error {
 				c.Ticket = 1 + rand.Int64N(math.MaxInt64) // a counter would repeat after a restore
 				opened = forward.Cursor{Store: d.storePrefix() + dir.id, Cursor: c.Source, Ticket: c.Ticket, Next: c.Next, Fingerprint: c.Fingerprint}
-				return nil
+				c.Complete, err = dir.withoutRestaged(ctx, c.Complete)
+				return err
 			})
 		})
 	})

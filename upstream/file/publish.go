@@ -57,13 +57,11 @@ func (dir *directory) publishLocked(ctx context.Context, files []completeFile) e
 // rename moves a staged file to the first of its candidate names that is free, or removes it if an earlier one has the same content.
 func (dir *directory) rename(ctx context.Context, f *completeFile) error {
 	staged := dir.state(stagedDir, f.Staged)
-	switch info, err := dir.fs.Stat(staged); {
-	case errors.Is(err, fs.ErrNotExist):
+	_, err := dir.fs.Stat(staged)
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	case err != nil:
+	} else if err != nil {
 		return err
-	case info.Size() != f.Size: // it was published, and a repeat has begun it again
-		return nil
 	}
 	for attempt := 0; ; attempt++ {
 		path := filepath.Join(dir.o.Dir, f.Origin, f.candidate(attempt))
@@ -73,9 +71,11 @@ func (dir *directory) rename(ctx context.Context, f *completeFile) error {
 			if err = dir.fs.Rename(staged, path); err == nil {
 				return nil
 			}
-		case err == nil && info.Mode().IsRegular() && info.Size() == f.Size && dir.hasDigest(ctx, path, f):
-			return dir.remove(staged)
-		case err == nil:
+		case err == nil && info.Mode().IsRegular():
+			same, _ := dir.hasContent(ctx, path, f) // one that cannot be read counts as another
+			if same {
+				return dir.remove(staged)
+			}
 			err = ctx.Err()
 		}
 		if err != nil && (attempt >= firstEscaped || !rejectsName(err)) {
@@ -131,15 +131,33 @@ func escape(text string) string {
 	return escaped[:min(len(escaped), maxEscaped)]
 }
 
-// hasDigest reports whether the file at path has the content of f. One that cannot be read counts as another.
-func (dir *directory) hasDigest(ctx context.Context, path string, f *completeFile) bool {
+// hasContent reports whether the file at path has the content of f.
+func (dir *directory) hasContent(ctx context.Context, path string, f *completeFile) (bool, error) {
 	existing, err := dir.fs.Open(path)
 	if err != nil {
-		return false
+		return false, err
 	}
 	defer func() { _ = existing.Close() }() // it was only read
-	digest, err := hashFile(ctx, existing, f.Size)
-	return err == nil && digest == f.SHA256
+	size, err := existing.Size()
+	if err != nil || size != f.Size {
+		return false, err
+	}
+	digest, err := hashFile(ctx, existing, size)
+	return digest == f.SHA256, err
+}
+
+// withoutRestaged leaves out the files that were published, and that a repeat has begun to stage again.
+func (dir *directory) withoutRestaged(ctx context.Context, files []completeFile) (kept []completeFile, err error) {
+	for _, f := range files {
+		whole, err := dir.hasContent(ctx, dir.state(stagedDir, f.Staged), &f)
+		published := errors.Is(err, fs.ErrNotExist) // its new name may not be durable yet
+		if whole || published {
+			kept = append(kept, f)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return kept, nil
 }
 
 // hashFile returns the digest of a file in the form of filepiece.Piece.SHA256.

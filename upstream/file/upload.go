@@ -19,10 +19,10 @@ import (
 // epoch or their sender. Any of them can arrive again after such a change. The state is one of:
 //
 //	a staged file     open: each piece is written at its offset
-//	a marker .done    complete: all pieces are repeats
+//	a marker .done    complete: all pieces are repeats, and none can break it
 //	a marker .broken  reported: the piece that has shown it is rejected, and the others are left out
 //
-// A first piece opens a broken upload again, because the rest follows it.
+// A first piece begins an upload again in any state, as when an operator replays it.
 const (
 	doneSuffix   = ".done"
 	brokenSuffix = ".broken"
@@ -60,7 +60,8 @@ func (r *request) stagePiece(u *upload, body []byte) error {
 		return nil
 	}
 	if r.files[u.staged] == nil {
-		if closed, err := r.checkClosed(u); closed || err != nil {
+		broken, err := r.checkBroken(u)
+		if broken || err != nil {
 			return err
 		}
 	}
@@ -68,15 +69,16 @@ func (r *request) stagePiece(u *upload, body []byte) error {
 	if fault == "" {
 		return err
 	}
+	_, err = r.dir.fs.Stat(r.dir.marker(u.key, doneSuffix))
+	if !errors.Is(err, fs.ErrNotExist) { // the sweep removes what a part of a repeat has staged
+		return err
+	}
 	return r.breakUpload(u, fault)
 }
 
-// checkClosed reports whether an upload is complete or broken. The error is a rejection if the piece has broken it: its
-// dead letter may not have been stored, or is being replayed.
-func (r *request) checkClosed(u *upload) (closed bool, err error) {
-	if _, err := r.dir.fs.Stat(r.dir.marker(u.key, doneSuffix)); !errors.Is(err, fs.ErrNotExist) {
-		return true, err
-	}
+// checkBroken reports whether an upload is broken. The error is a rejection if the piece is a dead letter that is being
+// replayed, or has broken the upload: its dead letter may not have been stored.
+func (r *request) checkBroken(u *upload) (broken bool, err error) {
 	path := r.dir.marker(u.key, brokenSuffix)
 	text, err := r.dir.fs.ReadFile(path)
 	var b breakage
@@ -94,7 +96,7 @@ func (r *request) checkClosed(u *upload) (closed bool, err error) {
 	if err := r.discard(u.staged); err != nil { // a power cut can bring it back
 		return true, err
 	}
-	if b.Rejected == u.messageID {
+	if b.Rejected == u.messageID || !r.transfer.Source.Spooled() {
 		return true, &forward.RejectedError{Reason: b.Reason}
 	}
 	return true, nil
@@ -170,9 +172,7 @@ func (r *request) breakUpload(u *upload, fault string) error {
 	if err == nil {
 		err = r.dir.syncDirs(r.dir.state(closedDir), filepath.Dir(path))
 	}
-	if err == nil {
-		err = r.discard(u.staged)
-	}
+	err = cmp.Or(err, r.discard(u.staged)) // also after a failure: the remains may be what fills the disk
 	if err != nil {
 		return err
 	}

@@ -5,11 +5,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/props/filepiece"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
+	"github.com/sluicemq/sluice/internal/testing/memfs"
 	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/forward/forwardtest"
 )
 
@@ -33,8 +37,11 @@ func TestRepeatedPiecesMakeNoSecondFileAndNoLetter(t *testing.T) {
 	r.wantFiles(map[string]string{"site-1/cam.jpg": picture})
 
 	fixture.Must(t, os.Remove(filepath.Join(r.dir, "site-1/cam.jpg"))) // a reader has taken it
-	r.deliver(slices.Concat(ms[2:], ms, []message.Message{aborted("site-1", "u", "cam.jpg", 5000)})...)
+	r.deliver(slices.Concat(ms[2:], ms[:1], ms[3:], []message.Message{aborted("site-1", "u", "cam.jpg", 5000)})...)
 	r.wantFiles(map[string]string{})
+
+	r.deliver(ms...) // an operator replays all of it
+	r.wantFiles(map[string]string{"site-1/cam.jpg": picture})
 	if len(r.letters) > 0 || r.staged() > 0 {
 		t.Errorf("dead letters %q, %d staged files", r.letters, r.staged())
 	}
@@ -64,6 +71,42 @@ func TestBrokenUploadIsReportedOnceAndRemoved(t *testing.T) {
 			r.wantFiles(map[string]string{"site-1/cam.jpg": picture})
 		})
 	}
+}
+
+func TestSkippedPieceFreesADiskThatItsUploadHasFilled(t *testing.T) {
+	r := newSimulatedRig(t)
+	ms := pieces("site-1", "u", "huge", content(1, 9000))
+	r.deliver(ms[:3]...)
+	r.mount(func(op memfs.Op) error {
+		if op.Kind == memfs.Link && strings.Contains(op.Name, closedDir+"/") && r.staged() > 0 {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	r.add(ms[4:]...)
+	_ = r.forward() // the first attempt finds no space for the marker
+	fixture.Must(t, r.forward())
+	if len(r.letters) != 1 || r.staged() > 0 {
+		t.Errorf("dead letters %q, %d staged files", r.letters, r.staged())
+	}
+
+	replay := forward.Batch{Source: forward.Source{Topic: "orders", Track: 2}, Messages: ms[3:4]}
+	_, err := forwardtest.Send(t.Context(), r.d, replay)
+	if forward.Rejection(err) == nil {
+		t.Errorf("the replay of the skipped piece ends with %v, want a rejection", err)
+	}
+}
+
+func TestTornRepeatIsNotPublished(t *testing.T) {
+	r := newRig(t)
+	ms := pieces("site-1", "u", "cam.jpg", "picture")
+	r.deliver(ms...)
+	staged := newUpload("site-1", "", filepiece.Piece{Upload: "u", Name: "cam.jpg"}).staged
+	fixture.WriteFile(t, r.state(stagedDir, staged), "pic\x00\x00\x00\x00")
+	fixture.Must(t, os.Remove(filepath.Join(r.dir, "site-1/cam.jpg")))
+	r.restart()
+	r.deliver(ms...)
+	r.wantFiles(map[string]string{"site-1/cam.jpg": "picture"})
 }
 
 func TestRestoredDirectoryBreaksNoUpload(t *testing.T) {
