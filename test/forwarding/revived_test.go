@@ -73,7 +73,7 @@ func (e *clockedEdge) wantStored(want ...string) {
 	time.Sleep(40 * time.Second)
 	var got []string
 	for _, r := range e.cluster.stored() {
-		if r.topic == orders {
+		if r.topic == orders || r.topic == "" { // a directory has no topics
 			got = append(got, string(r.body))
 		}
 	}
