@@ -74,7 +74,7 @@ func (f *controlFlags) call(ctx context.Context, method, path string, in, out an
 	return err
 }
 
-// lacksSidecar reports whether a command for a sidecar or an edge has called a local process with only other roles.
+// lacksSidecar reports whether a command for a sidecar or an edge has called a local process that forwards nothing.
 func (f *controlFlags) lacksSidecar(ctx context.Context) bool {
 	if !hasFlag(f.cmd, "edge") || edgeOf(f.cmd) != nil {
 		return false
@@ -84,7 +84,7 @@ func (f *controlFlags) lacksSidecar(ctx context.Context) bool {
 	}
 	var report monitor.Report
 	err := f.callLocal(ctx, http.MethodGet, "/v1/status", nil, &report)
-	return err == nil && !slices.Contains(report.Roles, configs.RoleSidecar)
+	return err == nil && !slices.Contains(report.Roles, configs.RoleSidecar) && report.Forwarding() == nil
 }
 
 func (f *controlFlags) callLocal(ctx context.Context, method, path string, in, out any) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -71,4 +72,13 @@ func TestReplacedHostKeepsTheRightsOfItsID(t *testing.T) {
 	fingerprint := regexp.MustCompile(`[0-9a-f]{24}`).FindString(call(t, nil, "edge", "list", "-c", core).out)
 	call(t, nil, "edge", "admit", fingerprint, "--id", "a", "--yes", "-c", core).want(t, exitOK, "from --send '*' to --send 'logs'")
 	wantRights(`a +logs +prices `)
+}
+
+func TestCoreWithRoutesNamesAnUnknownDeadLetter(t *testing.T) {
+	fixture.Slow(t)
+	core := filepath.Join(t.TempDir(), "core.yaml")
+	fixture.WriteFile(t, core, fmt.Sprintf(`{roles: [namesrv, broker], data: %q, broker: {upstreams: {disk: {url: "file://%s"}}, routes: [{topics: [files], upstream: disk}]}}`,
+		t.TempDir(), t.TempDir()))
+	startInitializedCore(t, core)
+	call(t, nil, "dlq", "show", "77", "-c", core).want(t, exitFailure, "no such dead letter")
 }

@@ -17,7 +17,7 @@ var (
 	// upstreamOffline is reported when the last attempt at an upstream, or at one of its topics, has failed. See
 	// docs/troubleshooting.md#an-upstream-is-offline.
 	upstreamOffline = health.Kind{Code: "upstream-offline", Severity: health.Degraded,
-		Fix: "Check the link and the server, or correct the address, credentials, permission or certificate that the error names. Messages wait on disk."}
+		Fix: "Check the link and the server, or correct the address, directory, credentials, permission or certificate that the error names. Messages wait on disk."}
 	// upstreamStalled is reported when an upstream has acknowledged nothing for the time in `stall_after`.
 	upstreamStalled = health.Kind{Code: "upstream-stalled", Severity: health.Degraded,
 		Fix: "Check the link and the upstream's own status, or this host's disk if the error names it."}

@@ -29,6 +29,8 @@ const (
 	checkPort       = "Check the port in the address, and whether the server has TLS turned on."
 	admitEdge       = "The core has to let this edge in; see join-needed."
 	createTopic     = "Create the topic at the upstream."
+	freeSpace       = "Free space on that disk."
+	checkDisk       = "Check that disk and how it is mounted."
 )
 
 var phrases = []phrase{
@@ -54,11 +56,11 @@ var phrases = []phrase{
 	newPhrase("$1", "", `(\S+ responds with \d{3} [A-Za-z ]+)`), // the body is a detail, whatever errors it quotes
 	newPhrase("the topic does not exist there", createTopic, `TOPIC_NOT_EXIST`),
 
-	newPhrase("the disk is full", "", `no space left on device`, `disk quota exceeded`, `no space left for .*`,
+	newPhrase("the disk is full", freeSpace, `no space left on device`, `disk quota exceeded`, `no space left for .*`,
 		`\d+ bytes (above the reserve are )?free on the disk of .*`),
 	newPhrase("the store has reached max_bytes, and $1", "", `limit of \d+ bytes reached for .* \(\d+ used\) and (.*)`),
-	newPhrase("the disk is read-only", "", `read-only file system`),
-	newPhrase("the disk reports an I/O error", "", `input/output error`),
+	newPhrase("the disk is read-only", checkDisk, `read-only file system`),
+	newPhrase("the disk reports an I/O error", checkDisk, `input/output error`),
 }
 
 // address matches host:port inside a clause. A file with a line number is a whole clause, and does not match.

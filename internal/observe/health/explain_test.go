@@ -69,6 +69,9 @@ func TestTheRemedyFitsTheCause(t *testing.T) {
 		handshake + "certificate is valid for a, not hub":                                         checkHostName,
 		routeCall + "request not sent: gateway wss://core:9443: revoked: edge a has been revoked": admitEdge,
 
+		"upstream unavailable: cannot write to /srv/pictures: no space left on device":                                        freeSpace,
+		"upstream unavailable: cannot write to /srv/pictures: read-only file system; under systemd, add it to ReadWritePaths": checkDisk,
+
 		"publish to a/b: not authorized (0x87)": "",
 	} {
 		if got := Remedy(chain); got != want {
