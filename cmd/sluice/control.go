@@ -84,7 +84,7 @@ func (f *controlFlags) lacksSidecar(ctx context.Context) bool {
 	}
 	var report monitor.Report
 	err := f.callLocal(ctx, http.MethodGet, "/v1/status", nil, &report)
-	return err == nil && !slices.Contains(report.Roles, configs.RoleSidecar) && report.Forwarding() == nil
+	return err == nil && report.Forwarding() == nil
 }
 
 func (f *controlFlags) callLocal(ctx context.Context, method, path string, in, out any) error {
