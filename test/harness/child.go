@@ -32,9 +32,14 @@ type Child struct {
 func Launch(t *testing.T, name, config string) *Child { return LaunchTB(t, name, config) }
 
 // LaunchTB is Launch for tests and benchmarks.
-func LaunchTB(t testing.TB, name, config string) *Child {
+// Each setting has the form key=value.
+func LaunchTB(t testing.TB, name, config string, settings ...string) *Child {
 	t.Helper()
-	return SpawnTB(t, name, exec.Command(binary, "run", "-c", config))
+	cmd := exec.Command(binary, "run", "-c", config)
+	for _, setting := range settings {
+		cmd.Args = append(cmd.Args, "--set", setting)
+	}
+	return SpawnTB(t, name, cmd)
 }
 
 // Spawn starts any program as a child.

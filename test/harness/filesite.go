@@ -33,13 +33,13 @@ func StartFileSite(t testing.TB, gateway, advertised string) *FileSite {
 	core, edge := filepath.Join(t.TempDir(), "core.yaml"), filepath.Join(t.TempDir(), "edge.yaml")
 
 	mustRun(t, "init", "-c", core, "--address", advertised, "--applications", "127.0.0.1")
-	s.Core = launchWith(t, "core", core, "gateway.listen="+gateway, "namesrv.listen="+namesrv,
+	s.Core = LaunchTB(t, "core", core, "gateway.listen="+gateway, "namesrv.listen="+namesrv,
 		"broker.listen="+FreeAddrTB(t), "broker.namesrv=["+namesrv+"]",
 		"broker.upstreams.files.url=file://"+dir, "broker.routes=[{topics: [files], upstream: files}]")
 	s.Core.Ready(succeeds("topic", "create", "files", "-c", core, "-n", namesrv))
 
 	mustRun(t, "join", mustRun(t, "edge", "token", "-c", core, "--id", id), "-c", edge)
-	s.Edge = launchWith(t, "edge", edge, "sidecar.inputs.http.listen="+s.input, "sidecar.inputs.rocketmq.listen="+FreeAddrTB(t))
+	s.Edge = LaunchTB(t, "edge", edge, "sidecar.inputs.http.listen="+s.input, "sidecar.inputs.rocketmq.listen="+FreeAddrTB(t))
 	s.Edge.Ready(succeeds("status", "--check", "-c", edge))
 	return s
 }
@@ -71,16 +71,6 @@ func (s *FileSite) Await(ctx context.Context, name string) error {
 			return err
 		}
 	}
-}
-
-// launchWith is LaunchTB with settings of the form key=value.
-func launchWith(t testing.TB, name, config string, settings ...string) *Child {
-	t.Helper()
-	cmd := exec.Command(binary, "run", "-c", config)
-	for _, setting := range settings {
-		cmd.Args = append(cmd.Args, "--set", setting)
-	}
-	return SpawnTB(t, name, cmd)
 }
 
 // mustRun runs the binary, and returns its standard output.
