@@ -34,8 +34,11 @@ const (
 // TransactionCommit or TransactionRollback.
 func (f SysFlag) Transaction() SysFlag { return f & TransactionMask }
 
+// maxTimestamp is the end of the year 9999, in ms since 1970.
+const maxTimestamp = 253_402_300_799_999
+
 // ValidTimestamp reports whether ms since 1970 is a time from then up to the year 9999.
-func ValidTimestamp(ms int64) bool { return ms >= 0 && ms < 253_402_300_800_000 }
+func ValidTimestamp(ms int64) bool { return ms >= 0 && ms <= maxTimestamp }
 
 // A Message is one message. Body and Properties may alias a buffer of the
 // caller or, after Decode, the record.
@@ -79,6 +82,15 @@ func (m *Message) CorrectedBornTime() int64 { return m.BornTimestamp + m.BornShi
 
 // CorrectedStoreTime returns the store time that an upstream gets, in ms since 1970.
 func (m *Message) CorrectedStoreTime() int64 { return m.StoreTimestamp + m.StoreShift }
+
+// Time returns when the message was born at its site, in ms since 1970. It is the time of its row in a table, and the
+// one that a period selects by. A producer can state any born time, so the store time replaces an impossible one.
+func (m *Message) Time() int64 {
+	if born := m.CorrectedBornTime(); ValidTimestamp(born) {
+		return born
+	}
+	return min(max(m.CorrectedStoreTime(), 0), maxTimestamp)
+}
 
 // Property returns the value of one property and whether it is there.
 func (m *Message) Property(name string) (string, bool) {

@@ -17,9 +17,6 @@ import (
 	"github.com/sluicemq/sluice/upstream/forward"
 )
 
-// maxTime is the end of the year 9999, in Unix milliseconds.
-const maxTime = 253402300799999
-
 // A row is a message in values that PostgreSQL accepts. A nil slice is NULL.
 type row struct {
 	time                           int64 // in Unix milliseconds
@@ -36,9 +33,7 @@ func (r *row) fill(t *forward.Transfer, spooled *message.Message, edge []byte) e
 	if err != nil {
 		return err
 	}
-	if r.time = m.CorrectedBornTime(); r.time < 0 || r.time > maxTime { // a producer can state any
-		r.time = min(max(m.CorrectedStoreTime(), 0), maxTime)
-	}
+	r.time = m.Time()
 	if r.origin = origin.Of(spooled.Properties); len(r.origin) == 0 {
 		r.origin = edge
 	}
