@@ -283,6 +283,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 	}
 	if !o.ForwardDelayed {
 		answering.lander = &lander{producePath: b.produce, brokerName: o.Name, edges: b.edges, commands: b.commands, barrier: *b.barrier}
+		answering.callRoutes = o.CallRoutes
 		answering.delays = &delays{scheduler: b.delays, topics: b.topics, broker: o.Name, live: &b.live, noRecall: o.NoRecall}
 	}
 	return answering, nil

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/sluicemq/sluice/broker/access"
@@ -23,6 +24,7 @@ const maxEdgeCalls = 64
 type managementHandlers struct {
 	table  *fleet.Table
 	access *access.Control
+	own    fleet.Transport // see Options.CallRoutes
 }
 
 func (h managementHandlers) routes() remoting.Table {
@@ -52,7 +54,14 @@ func (h managementHandlers) call(ctx context.Context, c *remoting.Conn, req *pro
 	call.User = strings.TrimSuffix(operatorOf(c, req)+" for "+call.User, " for ")
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
-	r, err := fleet.Transport(h.table.Call).For(readerOf(h.access, c, req))(ctx, call)
+	send := h.table.Call
+	if call.Edge == "" {
+		send = h.callOwn
+		if call.Needs() == fleet.Manage {
+			h.access.RecordRequest(c, req, "replay requested", "routes", fmt.Sprintf("%.200s", call.Body))
+		}
+	}
+	r, err := fleet.Transport(send).For(readerOf(h.access, c, req))(ctx, call)
 	if err == nil && r.Status == http.StatusOK && call.ShowsLetter() {
 		err = h.mayReadLetter(c, req, r)
 	}
@@ -60,6 +69,17 @@ func (h managementHandlers) call(ctx context.Context, c *remoting.Conn, req *pro
 		return nil, err
 	}
 	return r.Command(), nil
+}
+
+// callOwn is the transport to the broker's own routes.
+func (h managementHandlers) callOwn(ctx context.Context, c fleet.Call) (fleet.Response, error) {
+	switch {
+	case !slices.Contains(fleet.BrokerRoutes, c.Path):
+		return fleet.Refusal(http.StatusBadRequest, "the call needs an edge"), nil
+	case h.own == nil:
+		return fleet.Refusal(http.StatusNotFound, "this broker has no routes"), nil
+	}
+	return h.own(ctx, c)
 }
 
 // readerOf returns which messages the sender of a request may read.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sluicemq/sluice/broker/access"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
 	"github.com/sluicemq/sluice/internal/net/otherhosts"
 	"github.com/sluicemq/sluice/internal/sched/membudget"
@@ -100,6 +101,8 @@ type Options struct {
 	DeleteTopic func(topic string, remove func() error) error
 	// AdmitForwarded (may be nil) returns the response to a sidecar that has to keep the messages of a topic for now, or nil.
 	AdmitForwarded func(topic string) error
+	// CallRoutes (may be nil) serves an operator's call about the broker's routes.
+	CallRoutes fleet.Transport
 	// ReadElsewhere (may be nil) reports whether a topic has readers other than consumer groups and cursors. It must not wait.
 	ReadElsewhere func(topic string) bool
 	// Screen (may be nil) checks the messages of RocketMQ producers before they are stored.

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/broker/internal/routing"
 	"github.com/sluicemq/sluice/broker/pop"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/internal/fleet"
 	"github.com/sluicemq/sluice/internal/rocketmq/handler"
 	"github.com/sluicemq/sluice/internal/sched/clock"
 	"github.com/sluicemq/sluice/protocol"
@@ -26,6 +27,8 @@ const (
 
 // parts are what answers requests.
 type parts struct {
+	callRoutes fleet.Transport
+
 	sender   *sender
 	returns  *returns
 	locks    *queueLocks
@@ -158,7 +161,7 @@ func (p *parts) table(more remoting.Table) remoting.Table {
 		announced.edges = p.lander.edges
 		maps.Copy(table, p.lander.routes())
 		maps.Copy(table, edgeHandlers{p.lander.edges, p.lander.spool, p.access, p.admin.Groups}.routes())
-		maps.Copy(table, managementHandlers{p.lander.edges, p.access}.routes())
+		maps.Copy(table, managementHandlers{p.lander.edges, p.access, p.callRoutes}.routes())
 		withholdQuotes(table, p.access, protocol.ListEdges, protocol.ListRollouts, protocol.ListAudit)
 		maps.Copy(table, p.access.EnrollmentRoutes())
 		table[protocol.EnrollEdge] = p.joins.Watch(table[protocol.EnrollEdge])

@@ -50,7 +50,7 @@ func TestReconcileAfterAReplayOfMessagesThatHadOvertaken(t *testing.T) {
 		if got := core.bodiesOf("t"); len(got) != 301 || got[300] == "live" {
 			t.Fatalf("nothing has overtaken among %d messages", len(got))
 		}
-		sure(s.sidecar.router.Lanes.Replay("core", "", time.Time{}))
+		sure(s.sidecar.router.Lanes.Replay(t.Context(), "core", "", time.Time{}))
 		time.Sleep(time.Minute)
 		s.drained("core", "t")
 		request := upstream.ReconcileRequest{Topic: "t"}

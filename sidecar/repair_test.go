@@ -172,7 +172,7 @@ func TestReplaySendsAgainFromATimeAndReportsIt(t *testing.T) {
 		time.Sleep(time.Hour)
 		s.forward("core", "t", "c d")
 		s.forward("core", "other", "x")
-		if n, err := s.sidecar.router.Lanes.Replay("core", "t*", time.Now().Add(-time.Minute)); n != 2 || err != nil {
+		if n, err := s.sidecar.router.Lanes.Replay(t.Context(), "core", "t*", time.Now().Add(-time.Minute)); n != 2 || err != nil {
 			t.Fatalf("replayed %d: %v", n, err)
 		}
 		s.forward("core", "t", "e")
@@ -330,7 +330,7 @@ func TestARestoreToBeforeAReplayIsAPossibleLossOfOlderMessages(t *testing.T) {
 		s.forward("core", "t", "b")
 		time.Sleep(time.Minute)
 		s.forward("core", "t", "c")
-		if _, err := s.sidecar.router.Lanes.Replay("core", "", time.Now().Add(-time.Second)); err != nil {
+		if _, err := s.sidecar.router.Lanes.Replay(t.Context(), "core", "", time.Now().Add(-time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		s.drained("core", "t")
@@ -338,7 +338,7 @@ func TestARestoreToBeforeAReplayIsAPossibleLossOfOlderMessages(t *testing.T) {
 		s.forward("core", "t", "d")
 		core.wantBodies("t", "a c d")
 		s.wantHealth(storestatus.Degraded)
-		if _, err := s.sidecar.router.Lanes.Replay("core", "", time.Now().Add(-time.Hour)); err != nil {
+		if _, err := s.sidecar.router.Lanes.Replay(t.Context(), "core", "", time.Now().Add(-time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 		s.drained("core", "t")

@@ -190,7 +190,7 @@ func TestReplayHasTrueTimes(t *testing.T) {
 		s.read()
 		s.Set(0)
 		s.expect("but arose between 2056-01-01T00:00:00Z and", unsetClock)
-		sure(s.edge.sidecar.router.Lanes.Replay("up", "", time.Unix(0, 0)))
+		sure(s.edge.sidecar.router.Lanes.Replay(t.Context(), "up", "", time.Unix(0, 0)))
 		sure(s.edge.sidecar.router.Lanes.DismissProblems("timestamps"))
 		s.expect("", unsetClock, 0)
 	})

@@ -87,6 +87,12 @@ func (t *Table) AppendMark(props []byte, m Mark, after int64) []byte {
 	return append(text.AppendEncode(append(props, '/'), proof[:]), 0x02)
 }
 
+// SourceSequence returns the sequence number that a record had at the edge from which it has landed.
+func SourceSequence(props []byte) (sequence int64, landed bool) {
+	m, _, landed := markOf(props)
+	return m.Sequence, landed
+}
+
 // markOf finds the mark among a record's properties.
 func markOf(props []byte) (m Mark, seal uint64, ok bool) {
 	v, _ := message.Property(props, cargo.PropertyMark)

@@ -3,6 +3,7 @@ package landing
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/cargo"
@@ -11,8 +12,11 @@ import (
 )
 
 const (
-	maxRun     = 1024 // messages under one hash
-	tallyReads = 32   // for one answer, each of at most 1 MiB
+	maxRun = 1024 // messages under one hash
+
+	// An answer ends with the read that reaches one of these. A long topic then takes few round trips.
+	maxTallyRuns = 4096
+	maxTallyTime = 250 * time.Millisecond
 )
 
 // Tally reads a bounded part of a queue and returns what of it landed under a cursor.
@@ -23,7 +27,7 @@ func (t *Table) Tally(ctx context.Context, id ID, h *protocol.TallyLandedRequest
 	}
 	q := sp.LookupQueue([]byte(h.Topic), h.QueueID)
 	var records spool.Records
-	for range tallyReads {
+	for began := time.Now(); len(tally.Runs) < maxTallyRuns && time.Since(began) < maxTallyTime; {
 		read := sp.Read(q, tally.Next, spool.Limit{Messages: 1024, Bytes: 1 << 20}, nil, &records)
 		records.Each(func(record []byte) bool {
 			if v, err := message.ViewOf(record); err == nil {

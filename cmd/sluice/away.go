@@ -21,6 +21,13 @@ func concernsAllBrokers(cmd *cobra.Command) bool {
 
 // warnAway names the brokers that such a command has left out.
 func warnAway(ctx context.Context, w io.Writer, c *client.Client) {
+	for _, name := range absentBrokers(ctx, c) {
+		_, _ = fmt.Fprintf(w, "sluice: warning: %s; this command has neither counted its messages nor changed it\n", printable(lookup.AwayError(name).Error()))
+	}
+}
+
+// absentBrokers returns the broker groups that a name server misses.
+func absentBrokers(ctx context.Context, c *client.Client) []string {
 	resp, err := c.CallNameServer(ctx, func() *protocol.Command {
 		req := protocol.NewRequest(protocol.GetBrokerClusterInfo, nil, nil)
 		req.AddField(lookup.FieldAway, "true")
@@ -28,9 +35,7 @@ func warnAway(ctx context.Context, w io.Writer, c *client.Client) {
 	})
 	var cluster protocol.ClusterInfo
 	if err != nil || protocol.Unmarshal(resp.Body, &cluster) != nil {
-		return
+		return nil
 	}
-	for _, name := range cluster.AbsentBrokers {
-		_, _ = fmt.Fprintf(w, "sluice: warning: %s; this command has neither counted its messages nor changed it\n", printable(lookup.AwayError(name).Error()))
-	}
+	return cluster.AbsentBrokers
 }

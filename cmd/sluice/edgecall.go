@@ -26,6 +26,8 @@ type remoteEdge struct {
 	id       string
 	client   *client.Client
 	verbatim bool // the command escapes the response itself, as for JSON
+	// connect runs a function with a client of the core that the command's flags select.
+	connect func(*cobra.Command, func(context.Context, *client.Client) error) error
 }
 
 func (e *remoteEdge) Type() string { return "string" }
@@ -69,8 +71,12 @@ func addEdgeFlag(cmd *cobra.Command, s streams) {
 			cmd.Flags().AddFlag(f)
 		}
 	})
+	edge.connect = func(cmd *cobra.Command, use func(context.Context, *client.Client) error) error {
+		*r.local.process = controlFlags{cmd, cmd.Flag("data").Value.String(), cmd.Flag("instance").Value.String()}
+		return r.with(cmd, use)
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if i := slices.IndexFunc(added, cmd.Flags().Changed); i >= 0 && edge.id == "" {
+		if i := slices.IndexFunc(added, cmd.Flags().Changed); i >= 0 && edge.id == "" && !selects(cmd) {
 			return usagef("--%s needs --edge", added[i])
 		}
 		if edge.id == "" {
@@ -81,8 +87,7 @@ func addEdgeFlag(cmd *cobra.Command, s streams) {
 				return usagef("--%s cannot be used with --edge", local)
 			}
 		}
-		*r.local.process = controlFlags{cmd, cmd.Flag("data").Value.String(), cmd.Flag("instance").Value.String()}
-		return r.with(cmd, func(_ context.Context, c *client.Client) error {
+		return edge.connect(cmd, func(_ context.Context, c *client.Client) error {
 			edge.client = c
 			edge.verbatim, _ = cmd.Flags().GetBool("json") // not every command has the flag
 			cmd.SetErr(escapingWriter{unescaped(cmd.ErrOrStderr())})

@@ -6,9 +6,11 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,15 +28,24 @@ func newReconcile() *cobra.Command {
 		Long: `Compare the forwarded messages that are still in the spool with those stored by upstream Sluice brokers, using
 counts and hashes of ranges. Both sides read the topics; nothing is changed.
 
+--since and --until select a period by the time when messages were born at their site, and --origin selects the site.
+PostgreSQL tables are then compared too. At a core, the command checks the whole way: each edge against the core, and
+all broker groups against their upstreams. It names the messages that are wrong, and prints the replay that repairs them.
+
 Exit codes: 0 every message is upstream once or accounted for; 1 some are missing, duplicated or different,
-or the process does not respond; 2 wrong arguments; 3 no difference, but not all could be checked.`,
-		Example: "  sluice reconcile\n  sluice reconcile --upstream core --topic 'plant-*' --last 100000\n  sluice reconcile --json",
+or the process does not respond; 2 wrong arguments; 3 no difference, but not all could be checked.
+With a period, dropped messages and dead letters give 1 too, and whatever does not respond gives 3.`,
+		Example: "  sluice reconcile\n  sluice reconcile --upstream core --topic 'plant-*' --last 100000\n" +
+			"  sluice reconcile --origin shop-1 --topic sales --since 2026-03-01 --until 2026-03-02 -c core.yaml",
 	}
 	cmd.Flags().StringVar(&ask.Upstream, "upstream", "", "only messages forwarded to the upstream `NAME`")
 	cmd.Flags().StringVar(&ask.Topic, "topic", "", "only local topics that match this `PATTERN`")
 	cmd.Flags().Int64Var(&ask.Last, "last", edge.MaxCompared, "at most the last `N` forwarded messages of each queue")
-	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
+	ctl, asJSON, chosen := addControlFlags(cmd), addJSONFlag(cmd), addSelectionFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if selects(cmd) {
+			return prove(cmd, ctl, chosen, ask, *asJSON)
+		}
 		if ask.Last < 1 || ask.Last > edge.MaxCompared {
 			return usagef("--last must be 1 to %d, not %d", edge.MaxCompared, ask.Last)
 		}
@@ -48,6 +59,28 @@ or the process does not respond; 2 wrong arguments; 3 no difference, but not all
 		return errors.Join(printReconciliation(cmd.OutOrStdout(), r), judgeComparisons(r.Queues))
 	}
 	return cmd
+}
+
+// prove runs the command for a selection.
+func prove(cmd *cobra.Command, ctl *controlFlags, chosen *selectionFlags, ask upstream.ReconcileRequest, asJSON bool) (err error) {
+	if cmd.Flags().Changed("last") {
+		return usagef("--last cannot be used with --origin, --since or --until")
+	}
+	if _, err := path.Match(ask.Topic, ""); err != nil {
+		return usagef("--topic %q: %v", ask.Topic, err)
+	}
+	if ask.Selection, err = chosen.selection(cmd); err != nil {
+		return err
+	}
+	if ask.HasPeriod() && ask.Until.IsZero() { // all hosts must compare the same period
+		ask.Until = time.Now().UTC().Truncate(time.Millisecond)
+	}
+	p, err := reconcileSelection(cmd, ctl, ask)
+	if err != nil {
+		return err
+	}
+	p.planRepairs(cmd)
+	return errors.Join(printAs(cmd, asJSON, p, printProof), p.judge())
 }
 
 func printReconciliation(out io.Writer, r upstream.Reconciliation) error {

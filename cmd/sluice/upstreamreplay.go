@@ -1,11 +1,15 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
-	"time"
+	"net/http"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/client"
+	"github.com/sluicemq/sluice/internal/control"
 	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
@@ -13,40 +17,67 @@ func newUpstreamReplay() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replay UPSTREAM --since TIME",
 		Short: "Forward stored messages to an upstream again",
-		Long: `Forward the messages stored since TIME to an upstream again, in order, if the spool still has them. Messages that
-the upstream already has become duplicates with the same unique keys. New messages wait until the replay is done.
-To replay messages that went to a failover upstream, name the preferred upstream.`,
-		Example: "  sluice upstream replay core --since 2h\n  sluice upstream replay core --since 2026-03-01T08:00:00Z --topic 'orders*'",
-		Args:    cobra.ExactArgs(1),
+		Long: `Forward the messages stored since TIME to an upstream again, in order, if the spool still has them. With --until,
+--origin or --unchanged, the period is that in which they were born at their site, and at a core all broker groups replay it.
+A replay continues after a restart. To replay messages that went to a failover upstream, name the preferred upstream.
+
+A PostgreSQL table gets only the rows that it lacks, also when an edge replays through its core, and takes new messages
+meanwhile. Any other destination, a core's consumers too, gets repeats with the same ids, and its new messages wait
+until the replay is done.`,
+		Example: "  sluice upstream replay core --since 2h\n" +
+			"  sluice upstream replay db --origin shop-1 --topic sales --since 2026-03-01 --until 2026-03-02 -c core.yaml\n" +
+			"  sluice upstream replay core --edge shop-1 --since 3h --until 2h --unchanged -c core.yaml",
+		Args: cobra.ExactArgs(1),
 	}
-	ctl, asJSON := addControlFlags(cmd), addJSONFlag(cmd)
-	since := addPositionFlag(cmd, "since", "", "start at "+timeForms)
-	topic := cmd.Flags().String("topic", "", "only the local topics that match this pattern")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		from, err := replayStart(since)
-		if err != nil {
+	var order lanes.Order
+	ctl, asJSON, chosen := addControlFlags(cmd), addJSONFlag(cmd), addSelectionFlags(cmd)
+	cmd.Flags().StringVar(&order.Topic, "topic", "", "only the local topics that match this pattern")
+	cmd.Flags().BoolVar(&order.Unchanged, "unchanged", false, "send the readings that on_change has kept local, and no others")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		order.Upstream = args[0]
+		if chosen.since.text == "" {
+			return usagef("--since is required, for example --since 2h")
+		}
+		if order.Selection, err = chosen.selection(cmd); err != nil {
 			return err
 		}
-		n, err := orderLanes(cmd.Context(), ctl, "replay", lanes.Order{Upstream: args[0], Since: from, Topic: *topic})
-		if err != nil {
+		var n int64
+		if selects(cmd) && ctl.atCore(cmd.Context()) {
+			n, err = replayAtCore(ctl, order)
+		} else {
+			n, err = orderLanes(cmd.Context(), ctl, "replay", order)
+		}
+		if err != nil && n == 0 {
 			return err
 		}
-		return printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n},
-			"%s will be sent to %s again; 'sluice upstream drain %[2]s' waits for them", messageCount(n), args[0])
+		return errors.Join(err, printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n},
+			"%s will be sent to %s again; 'sluice upstream drain %[2]s' waits for them", messageCount(n), args[0]))
 	}
 	return cmd
 }
 
-// replayStart returns the past time that --since names.
-func replayStart(since *positionFlag) (time.Time, error) {
-	at := time.UnixMilli(since.UnixMilli())
-	switch {
-	case since.text == "":
-		return at, usagef("--since is required, for example --since 2h")
-	case since.isZero() || since.UnixMilli() >= time.Now().UnixMilli():
-		return at, usagef("--since %s is not in the past", since.text)
+// replayAtCore orders a replay at each broker group that has such a route, and returns the sum of their messages.
+func replayAtCore(ctl *controlFlags, order lanes.Order) (messages int64, _ error) {
+	if order.Unchanged {
+		return 0, usagef("only an edge has unchanged readings; name it with --edge ID")
 	}
-	return at, nil
+	unrouted := errors.New("the core has no routes; name an edge with --edge ID")
+	accepted := false
+	err := ctl.withCore(func(ctx context.Context, c *client.Client) error {
+		return callBrokers(ctx, c, "/v1/upstreams/replay", order, func(outcome lanes.Outcome, err error) error {
+			if refusal, ok := errors.AsType[*control.Error](err); ok && refusal.Status == http.StatusBadRequest {
+				unrouted = err
+				return nil
+			}
+			messages += outcome.Messages
+			accepted = true
+			return err
+		})
+	})
+	if err == nil && !accepted {
+		return 0, usageError{unrouted}
+	}
+	return messages, err
 }
 
 func newUpstreamDismiss(s streams) *cobra.Command {

@@ -37,11 +37,17 @@ const (
 // remoteRoutes has the patterns of all control routes that a core may call, by the mode that they need.
 var remoteRoutes = map[Mode][]string{
 	Read: {
-		"GET /v1/status", "GET /v1/gaps", "GET /v1/upstreams", "GET /v1/dlq/*", "POST /v1/dlq/list", "POST /v1/reconcile",
+		"GET /v1/status", "GET /v1/gaps", "GET /v1/upstreams", "GET /v1/dlq/*", "POST /v1/dlq/list", "POST " + reconcileRoute,
 		"GET " + ConfigRoute, "GET " + LogRoute, "GET " + OverlayRoute, "POST " + OverlayDiffRoute,
 	},
 	Manage: {"POST /v1/status/dismiss", "POST /v1/dlq/replay", "POST /v1/dlq/drop", "POST /v1/upstreams/*", "POST " + OverlayRoute},
 }
+
+const reconcileRoute = "/v1/reconcile"
+
+// BrokerRoutes are the control routes of a broker that a call without an edge may have. A core's work on a period
+// takes all of its broker groups.
+var BrokerRoutes = []string{reconcileRoute, "/v1/upstreams/replay"}
 
 const (
 	// MaxResponse bounds the JSON of an edge's response, and MaxPackedResponse what is left of it on the link.
@@ -58,7 +64,7 @@ const (
 
 // A Call is a request to the control API of an edge: the body of protocol.InspectEdge and protocol.ManageEdge.
 type Call struct {
-	Edge    string          `json:"edge"`
+	Edge    string          `json:"edge"` // empty: the routes of the broker that gets the call; see BrokerRoutes
 	Method  string          `json:"method"`
 	Path    string          `json:"path"` // with its query
 	Body    json.RawMessage `json:"body,omitempty"`

@@ -34,7 +34,7 @@ func (send Transport) For(user Reader) Transport {
 			return send(ctx, c)
 		}
 		filter := WithholdQuotes
-		if strings.HasPrefix(c.Path, lettersRoute) {
+		if strings.HasPrefix(c.Path, lettersRoute) || strings.HasPrefix(c.Path, reconcileRoute) {
 			if !user.maySelect(&c) {
 				return Refusal(http.StatusForbidden, "--key and --reason need the right to read the messages; name a topic that you may read with --topic"), nil
 			}
@@ -78,7 +78,7 @@ func (user Reader) maySelect(c *Call) bool {
 	return !found || message.ValidateTopic(topic) == nil && user.Topic(topic)
 }
 
-// letterFilter returns the filter for one list of dead letters. Each letter has its topic before the fields that depend on it.
+// letterFilter returns the filter for one list of dead letters, or of reconcile's legs. Each entry has its topic before the fields that depend on it.
 func (user Reader) letterFilter() redact.Filter {
 	readable := false
 	return func(field, text string) string {

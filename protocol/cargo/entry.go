@@ -36,6 +36,8 @@ const Flags = message.Compressed | message.CompressionMask | message.MultiTags
 const (
 	PropertyEdge = "SLUICE_EDGE" // id of the sidecar that forwarded it
 	PropertyMark = "SLUICE_SEQ"  // set by the broker on which it landed
+	// PropertyReplay is set by the first host that has replayed it.
+	PropertyReplay = "SLUICE_REPLAY"
 )
 
 // ErrMalformed is wrapped by errors of bodies that cannot be read.

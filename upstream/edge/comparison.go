@@ -7,10 +7,15 @@ type Verdict string
 const (
 	Equal       Verdict = "equal"       // upstream once, with the same fingerprint and body
 	Transformed Verdict = "transformed" // upstream once, with the same fingerprint; the lane made its body
-	Replayed    Verdict = "replayed"    // upstream as the replay of a dead letter
+	Replayed    Verdict = "replayed"    // upstream by the replay of a dead letter or of a selection
 	Filtered    Verdict = "filtered"    // not upstream, and the lane's present filter leaves it out
 	Parked      Verdict = "parked"      // among the dead letters
 	Dropped     Verdict = "dropped"     // given up, with a gap record
+
+	// Only the comparison of a selection has these.
+	Unchanged  Verdict = "unchanged"  // kept local by on_change
+	Superseded Verdict = "superseded" // a newer one with its key has gone in its place
+	Pending    Verdict = "pending"    // not forwarded yet
 
 	Missing   Verdict = "missing"   // not upstream, for no known reason
 	Doubled   Verdict = "doubled"   // a further copy upstream
@@ -26,9 +31,12 @@ const (
 // Wrong says that the two sides disagree.
 func (v Verdict) Wrong() bool { return v == Missing || v == Doubled || v == Different }
 
+// Failed says that the message should be upstream once, and is known not to be.
+func (v Verdict) Failed() bool { return v.Wrong() || v == Parked || v == Dropped }
+
 // Open says that the message could not be checked.
 func (v Verdict) Open() bool {
-	return v == Delayed || v == Expired || v == Earlier || v == NotKept || v == Unasked
+	return v == Delayed || v == Expired || v == Earlier || v == NotKept || v == Unasked || v == Pending
 }
 
 // A Comparison is what both sides have of a range of one local queue.

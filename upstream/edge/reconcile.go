@@ -2,7 +2,6 @@ package edge
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -23,15 +22,19 @@ type Lane struct {
 	Upstreams []string // its own first, then those that stand in
 	Topic     string   // name upstream
 	Rewrites  bool     // bodies are transformed
-	// Excuse says why a message need not be upstream: Filtered, Parked, Dropped or "".
+	// Wants, if not nil, reports whether the route sends a message.
+	Wants func(*message.Message) bool
+	// Excuse says why a message need not be upstream: Filtered, Parked, Dropped, Superseded or "".
 	Excuse func(*message.Message) Verdict
+	// Note, if not nil, is told each verdict.
+	Note func(offset int64, v Verdict)
 }
 
 // MaxCompared is the most messages of a queue that are compared; each takes a bit of memory.
 const MaxCompared = 1 << 26
 
 const (
-	tracks     = 4
+	tracks     = forward.SelectionTrack + 1
 	maxReplays = 1 << 18 // whose fingerprints are held
 )
 
@@ -42,7 +45,7 @@ type audit struct {
 	lane Lane
 
 	seen    []uint64       // a bit for each offset from From on: it is upstream
-	replays map[int64]bool // by fingerprint
+	replays map[int64]bool // by fingerprint, for those that their own track lacks: a replay has brought it; nil until needed
 	oldest  int64          // offset that is upstream
 	trimmed bool           // an upstream has deleted old messages
 	first   int64          // offset that any upstream was sent in its present epoch
@@ -55,7 +58,7 @@ type audit struct {
 // with what its upstreams have. It reads all of them, and changes nothing.
 func (e *Edge) Reconcile(ctx context.Context, l Lane, last int64) Comparison {
 	q := l.Queue
-	a := audit{edge: e, lane: l, replays: map[int64]bool{}, oldest: math.MaxInt64, first: math.MaxInt64, Comparison: Comparison{
+	a := audit{edge: e, lane: l, oldest: math.MaxInt64, first: math.MaxInt64, Comparison: Comparison{
 		Upstream: l.Upstreams[0], Topic: q.Topic(), Queue: q.ID(), Counts: map[Verdict]int64{},
 		From: min(max(q.Min(), l.Settled-min(last, MaxCompared)), l.Settled), To: l.Settled, Pending: max(q.Max()-l.Settled, 0),
 	}}
@@ -97,6 +100,9 @@ func (a *audit) ask(ctx context.Context, name string) error {
 		from, to, found := a.From, a.To, a.compare
 		a.superseded = replayedRanges(sender, source)
 		if !n.Source.Spooled() {
+			if err := a.findUnseen(); err != nil || len(a.replays) == 0 {
+				return err
+			}
 			from, to, found = 0, math.MaxInt64, a.replayed
 		} else if a.first = min(a.first, n.First); n.Renewed {
 			a.renewed = max(a.renewed, n.First)
@@ -161,12 +167,40 @@ func (a *audit) see(offset int64) (before bool) {
 	return before
 }
 
-// replayed remembers a run of one message, whose sequence number is no offset.
-func (a *audit) replayed(run protocol.LandedRun) error {
-	if len(a.replays) == maxReplays {
-		return errors.New("too many replayed dead letters to compare")
+// note gives the message at an offset a verdict.
+func (a *audit) note(offset int64, v Verdict) {
+	a.Comparison.note(offset, v)
+	if a.lane.Note != nil {
+		a.lane.Note(offset, v)
 	}
-	a.replays[run.Fingerprints] = true
+}
+
+// findUnseen fills replays, once, with the messages that no upstream has shown so far.
+func (a *audit) findUnseen() error {
+	if a.replays != nil {
+		return nil
+	}
+	a.replays = map[int64]bool{}
+	var unseen int
+	err := a.edge.each(a.lane.Queue, a.From, a.To, func(m *message.Message) {
+		at := m.QueueOffset - a.From
+		if a.seen[at/64]&(1<<(at%64)) == 0 && (a.lane.Wants == nil || a.lane.Wants(m)) {
+			if unseen++; unseen <= maxReplays {
+				a.replays[cargo.Fold(0, cargo.Fingerprint(m))] = false
+			}
+		}
+	})
+	if err == nil && unseen > maxReplays {
+		err = fmt.Errorf("cannot look for more than %d messages of a queue among the replayed ones; compare fewer", maxReplays)
+	}
+	return err
+}
+
+// replayed takes a run of one message, whose sequence number is no offset.
+func (a *audit) replayed(run protocol.LandedRun) error {
+	if _, unseen := a.replays[run.Fingerprints]; unseen {
+		a.replays[run.Fingerprints] = true
+	}
 	return nil
 }
 

@@ -220,5 +220,9 @@ func (r Result) Wait() Result { return r }
 // FallbackKey returns a unique key for a message that has none, the same at each attempt. It includes
 // the fingerprint because offsets in a spool can be reused.
 func FallbackKey(m *message.Message) string {
-	return fmt.Sprintf("%016X%04X%012X", uint64(cargo.Fingerprint(m)), uint16(m.QueueID), m.QueueOffset)
+	_, offset, replayed := ReplayStamp(m.Properties) // such a message may have a sequence number in place of its offset
+	if !replayed {
+		offset = m.QueueOffset
+	}
+	return fmt.Sprintf("%016X%04X%012X", uint64(cargo.Fingerprint(m)), uint16(m.QueueID), offset)
 }

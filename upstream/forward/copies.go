@@ -29,20 +29,30 @@ func (l *Ledger) restoreFork(n *Note) { l.forkedAt.Store(max(l.forkedAt.Load(), 
 // ReportCopies reports that another history of the spool may have delivered the messages in [from, to). It extends the
 // range of an earlier call, so that a source keeps one for each fork.
 func (t *Transfer) ReportCopies(from, to int64) {
+	t.reportCopies(from, to, CauseNewEpoch, t.ForkedAt())
+}
+
+// ReportReplayed reports that replayed messages in [from, to) are stored without a look-up. It extends a range of the last hour.
+func (t *Transfer) ReportReplayed(from, to int64) {
+	t.reportCopies(from, to, CauseReplay, time.Now().Add(-time.Hour).UnixMilli())
+}
+
+// reportCopies extends a range that is not older than since, in Unix milliseconds, or adds one.
+func (t *Transfer) reportCopies(from, to int64, cause Cause, since int64) {
 	l := t.State.ledger
-	if l.extendCopies(t.Source, from, to) {
+	if l.extendCopies(t.Source, from, to, cause, since) {
 		l.table.flush()
 	} else {
-		l.Report(t.Source, from, to, CauseNewEpoch)
+		l.Report(t.Source, from, to, cause)
 	}
 }
 
-func (l *Ledger) extendCopies(source Source, from, to int64) (found bool) {
+func (l *Ledger) extendCopies(source Source, from, to int64, cause Cause, since int64) (found bool) {
 	l.table.mu.Lock()
 	defer l.table.mu.Unlock()
 	s := l.section
 	for i := range s.ranges {
-		if r := &s.ranges[i]; r.Source == source && r.Cause == CauseNewEpoch && r.From <= from && r.At.UnixMilli() >= l.forkedAt.Load() {
+		if r := &s.ranges[i]; r.Source == source && r.Cause == cause && r.From <= from && r.At.UnixMilli() >= since {
 			s.duplicates += uint64(max(to-r.To, 0))
 			r.To = max(r.To, to)
 			l.table.markDueLocked(rowID{section: s})

@@ -22,7 +22,7 @@ func IsLocalProperty(name []byte) bool {
 	switch string(name) {
 	case message.PropertyWait, message.PropertyMessageRegion, message.PropertyTransactionPrepared, message.PropertyRealTopic,
 		message.PropertyRealQueueID, message.PropertyTraceOn, message.PropertyCluster, message.PropertyCRC32, PropertyEdge, cargo.PropertyMark,
-		httpprops.Leftover:
+		cargo.PropertyReplay, httpprops.Leftover:
 		return true
 	}
 	return false

@@ -71,6 +71,7 @@ type Ledger struct {
 
 	onLoss       atomic.Pointer[func(Source)]
 	firstSettled atomic.Pointer[func(Source, int64, int64) (int64, bool)]
+	offsetOf     atomic.Pointer[func(Source, int64) (int64, bool)]
 	local        atomic.Pointer[Local]
 	handovers    atomic.Uint64 // calls of Inherit, which brings positions that no sender has checked
 	servedBy     atomic.Uint64 // id of the Core that has delivered the last message
@@ -117,7 +118,7 @@ func (l *Ledger) Note(source Source) (n Note, ok bool) {
 // UnsentFrom returns the offset from which no message of a source can have reached the upstream. It does not count batches in flight.
 func (l *Ledger) UnsentFrom(source Source) int64 {
 	n, _ := l.Note(source)
-	return max(n.Acked, n.Sent, n.LateTo, n.LostTo, DecodePosition(n.Stream).Published)
+	return max(n.Acked, n.Sent, n.LateTo, n.LostTo, n.ReplayedTo, DecodePosition(n.Stream).Published)
 }
 
 // snapshot returns the note of an unlocked state.

@@ -61,22 +61,28 @@ func (l *Ledger) Resend(source Source, from int64) {
 // Replay records that the caller has durably gone back to offset from, and that the upstream must not
 // discard what follows as duplicates. It resolves the ranges that the replay covers.
 func (l *Ledger) Replay(source Source, from int64) {
+	overtaken, _ := l.Note(Source{Topic: source.Topic, Queue: source.Queue, Track: 1, For: source.For})
 	l.WithState(source, func(s *State) {
-		if to := max(s.Acked, s.Sent); to > from {
+		sent := max(s.Acked, s.Sent)
+		to := max(sent, s.ReplayedTo, overtaken.Acked, overtaken.Sent)
+		if sent > from {
 			lostFrom, lostTo, elsewhere := s.LostFrom, s.LostTo, s.LostElsewhere
 			s.renew(from, CauseReplay)
-			s.LostFrom, s.LostTo, s.LostElsewhere, s.ReplayedTo = lostFrom, lostTo, elsewhere, to
+			s.LostFrom, s.LostTo, s.LostElsewhere = lostFrom, lostTo, elsewhere
+		}
+		if to > from {
+			s.ReplayedTo = to
 			s.save(0)
 		}
 	})
-	l.resolveFrom(source, from)
+	l.ResolveFrom(source, from)
 }
 
 // Repeat records that the messages of a source go again from an offset on, as part of another source. It
 // reports them as duplicates and resolves the ranges that they cover.
 func (l *Ledger) Repeat(source Source, from int64) {
 	l.WithState(source, func(s *State) { l.Report(source, max(from, s.First), max(s.Acked, s.Sent), CauseReplay) })
-	l.resolveFrom(source, from)
+	l.ResolveFrom(source, from)
 }
 
 // Rewinding records that the caller is about to go back from offset to. It reports the messages after from that it
@@ -86,7 +92,8 @@ func (l *Ledger) Rewinding(source Source, from, to int64) {
 	l.Report(source, from, to, CauseReplay)
 }
 
-func (l *Ledger) resolveFrom(source Source, from int64) {
+// ResolveFrom resolves the ranges of a source that a durable replay from an offset on covers.
+func (l *Ledger) ResolveFrom(source Source, from int64) {
 	l.resolve(func(r Range) bool { return r.Source == source && r.From >= from })
 }
 

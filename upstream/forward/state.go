@@ -180,7 +180,7 @@ func (s *State) fingerprintAt(ms []message.Message, offset int64) (int64, error)
 	if i := countBelow(ms, offset); i < len(ms) && ms[i].QueueOffset == offset {
 		return cargo.Fingerprint(&ms[i]), nil
 	}
-	return s.ledger.o.Fingerprint(s.Source, offset)
+	return s.ledger.spooledFingerprint(s.Source, offset)
 }
 
 // renew begins a new epoch at first, in which the upstream recognizes no message. The upstream

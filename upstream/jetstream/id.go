@@ -38,6 +38,7 @@ type idScope struct {
 	// Messages before replayedTo get ids of their own epoch, so that the stream does not drop them.
 	replayedTo int64
 	epoch      string
+	numbered   bool // all do, and their sequence numbers tell the replays of one epoch apart
 }
 
 func newIDScope(edge, localTopic, topic, subject string, shared bool) idScope {
@@ -53,7 +54,7 @@ func (s *idScope) identity() uint32 {
 }
 
 func (s *idScope) allowsBare(m *message.Message) bool {
-	return !s.shared && s.replayedTo <= m.QueueOffset && m.QueueOffset < s.qualifiedFrom
+	return !s.shared && !s.numbered && s.replayedTo <= m.QueueOffset && m.QueueOffset < s.qualifiedFrom
 }
 
 // appendQualified appends "KEY-HASH", or "HASH-HASH" for a key that is too long or not fit for a header.
@@ -78,8 +79,11 @@ func (s *idScope) appendQualified(dst, key []byte, m *message.Message) []byte {
 		_, _ = d.Write(m.Properties)
 		_, _ = d.Write(m.Body)
 	}
-	if m.QueueOffset < s.replayedTo {
+	if m.QueueOffset < s.replayedTo || s.numbered {
 		_, _ = d.WriteString(s.epoch)
+	}
+	if s.numbered {
+		_, _ = d.Write(binary.BigEndian.AppendUint64(nil, uint64(m.QueueOffset)))
 	}
 	return appendHash(append(dst, '-'), d.Sum64())
 }

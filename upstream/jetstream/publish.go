@@ -118,6 +118,7 @@ func (p *publication) chooseIDs(position *forward.Position, offset int64) {
 		p.ids.qualifiedFrom = position.BareEnd - 1
 	}
 	p.ids.replayedTo, p.ids.epoch = p.state.ReplayedTo, p.state.Epoch
+	p.ids.numbered = p.state.Source.Track >= forward.SelectionTrack
 }
 
 // recordRoute notes where, and with which ids, the messages from offset on are about to go. If that

@@ -207,6 +207,7 @@ func (s *Set) newScheduler(name string) *scheduler {
 	sched.deliveries.UseCount(func(source forward.Source, from, to int64, counts func(*message.Message) bool) int64 {
 		return s.countSettled(name, source, from, to, counts)
 	})
+	sched.deliveries.UseSequences(s.replays.offsetOf)
 	sched.deliveries.UseLocal(localEnd{s, name})
 	sched.deliveries.OnLoss(func(source forward.Source) {
 		s.losses.add(loss{name, source})

@@ -14,9 +14,9 @@ import (
 // exhaustionAge is how long it is relied on that a refused message has nothing left to try.
 const exhaustionAge = time.Minute
 
-// barrier returns the offset from which the queue waits for the others of its topic, or math.MaxInt64.
+// barrier returns the offset from which the queue waits for the others of its topic or for a replay, or math.MaxInt64.
 func (f *forwarder) barrier() int64 {
-	return f.lane.set.o.Sidecar.Barrier(f.lane.upstream, f.queue)
+	return min(f.lane.set.o.Sidecar.Barrier(f.lane.upstream, f.queue), f.replayBarrier())
 }
 
 // allowedEnd returns the offset before which the queue may be forwarded now.

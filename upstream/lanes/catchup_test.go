@@ -79,7 +79,7 @@ func TestBacklogIsPacedWhateverCausedIt(t *testing.T) {
 			s.put("t", "k", backlog)
 			pass(time.Second)
 			want(s.t, "messages of a live burst", len(s.server.Messages()), backlog)
-			_, err := s.Replay("core", "", time.Now().Add(-time.Minute))
+			_, err := s.Replay(t.Context(), "core", "", time.Now().Add(-time.Minute))
 			s.must(err)
 		},
 		"end of a rate": func(s mqttSite) {

@@ -20,7 +20,7 @@
 // A Sluice broker skips every offset below a source's cursor, even one that it never received. A message therefore
 // keeps its track, and a rewind that changes this starts a new epoch (replay.go). Every change out of sequence
 // (rename, transfer, replay, repair) pauses the forwarders, changes the durable state, and restarts them from
-// their cursors.
+// their cursors. A replay of a selection, and any replay into a table, is a job on a track of its own instead (replayjobs.go).
 //
 // When a sender finds that its upstream has lost messages, it records that durably, and repair.go rewinds the
 // cursor. Each save of the cursors first saves where the upstream stored the messages; otherwise a crash would

@@ -130,7 +130,7 @@ func (d *drain) poll(ctx context.Context) (done bool, err error) {
 func (d *drain) passed() (passed bool, orphan string) {
 	for c, end := range d.ends {
 		switch topic := c.Queue().Topic(); {
-		case d.set.plan.Load().rules.join(d.name, topic) && len(d.set.revived(d.name, c.Queue())) > 0:
+		case d.set.plan.Load().rules.join(d.name, topic) && len(d.set.revived(d.name, c.Queue()))+len(d.set.replaysOf(d.name, c.Queue())) > 0:
 			return false, ""
 		case c.Offset() >= end || cursorOf(c.Queue(), d.name) != c:
 			delete(d.ends, c)

@@ -145,6 +145,10 @@ func (s *Set) giveUp(ctx context.Context, c *spool.Cursor) (int64, error) {
 	for _, due := range s.revived(c.Name(), q) { // they have a gap already
 		s.o.Streams.SettleRevived(q, due, 0)
 	}
+	for _, j := range s.replaysOf(c.Name(), q) {
+		s.replays.remove(j)
+		s.saveReplayProgress()
+	}
 	gap := streams.Gap{Topic: q.Topic(), Queue: q.ID(), From: c.Offset(), To: q.Max(), Cause: streams.Discarded, Upstream: c.Name()}
 	if gap.Count = at.backlog(gap.To); gap.Count == 0 {
 		return 0, nil
@@ -164,8 +168,10 @@ type Order struct {
 	To          string `json:"to,omitempty"`
 	OrphansOnly bool   `json:"orphans_only,omitempty"`
 
-	Since time.Time `json:"since,omitzero"`  // of a replay
-	Topic string    `json:"topic,omitempty"` // pattern of the topics to replay; empty: all
+	// For a replay. Since alone selects by the time of storing.
+	Selection
+	Topic     string `json:"topic,omitempty"` // a pattern; empty: all
+	Unchanged bool   `json:"unchanged,omitempty"`
 }
 
 // An Outcome is the answer to an Order.
@@ -184,11 +190,14 @@ func (s *Set) Mount(mux *http.ServeMux) {
 		"transfer": func(_ context.Context, o Order) (int64, error) { return s.Transfer(o.Upstream, o.To) },
 		"discard":  func(ctx context.Context, o Order) (int64, error) { return s.Discard(ctx, o.Upstream, o.OrphansOnly) },
 		"dismiss":  func(_ context.Context, o Order) (int64, error) { return s.Dismiss(o.Upstream) },
-		"replay": func(_ context.Context, o Order) (int64, error) {
+		"replay": func(ctx context.Context, o Order) (int64, error) {
 			if o.Since.IsZero() {
 				return 0, control.Errorf(http.StatusBadRequest, "a replay needs the field \"since\"")
 			}
-			return s.Replay(o.Upstream, o.Topic, o.Since)
+			if o.Until.IsZero() && o.Origin == "" && !o.Unchanged {
+				return s.Replay(ctx, o.Upstream, o.Topic, o.Since)
+			}
+			return s.ReplaySelection(ctx, o.Upstream, o.Topic, o.Selection, o.Unchanged)
 		},
 	} {
 		mux.Handle("POST /v1/upstreams/"+verb, control.Handle(func(r *http.Request) (any, error) {

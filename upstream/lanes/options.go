@@ -12,6 +12,7 @@ import (
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/spool/segment"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/streams"
 	"github.com/sluicemq/sluice/upstream/undelivered"
@@ -64,6 +65,7 @@ type Letters interface {
 	HasLeftoverSpace() bool
 	Concerns(upstream, topic string) bool
 	Hold(ctx context.Context, upstream string, m *message.Message, key []byte) (held bool, err error)
+	List(c deadletters.Selection) ([]deadletters.Letter, error)
 	Blocked(upstream, topic string) (keys int)
 	Transfer(from, to string) error
 	Discard(ctx context.Context, upstream string) error

@@ -176,7 +176,7 @@ func possibleLoss(name string, ranges []forward.Range, unreplayable int64) healt
 	if first == nil {
 		return nil
 	}
-	replay := "'sluice upstream replay " + cmp.Or(first.Source.For, name) + "'"
+	replay := "'sluice upstream replay " + cmp.Or(first.Source.For, name) + " --since TIME'"
 	advice := "the spool no longer has them: if their destination lacks them, resend them at the source"
 	if unreplayable == 0 {
 		advice = "use " + replay

@@ -10,8 +10,8 @@ import (
 func TestReplayIsAdvisedOnlyForMessagesInTheSpool(t *testing.T) {
 	ranges := []forward.Range{{Source: forward.Source{Topic: "t", For: "core"}, To: 10, Unresolved: true}}
 	for unreplayable, advice := range map[int64]string{
-		0:  "; use 'sluice upstream replay core'",
-		4:  "no longer has 4 of them: resend those at the source, and use 'sluice upstream replay core' for the rest",
+		0:  "; use 'sluice upstream replay core --since TIME'",
+		4:  "no longer has 4 of them: resend those at the source, and use 'sluice upstream replay core --since TIME' for the rest",
 		10: "no longer has them: if their destination lacks them, resend them at the source",
 	} {
 		if got := possibleLoss("spare", ranges, unreplayable); len(got) != 1 || got[0].Subject != "spare" || !strings.HasSuffix(got[0].Cause, advice) {

@@ -2,6 +2,7 @@ package lanes
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"path"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/internal/storage/state"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
@@ -20,35 +22,22 @@ import (
 const ledgerWriters = 32
 
 // Replay sends the messages that the spool has stored since a time to an upstream again, and returns their
-// number. topics is a pattern as of path.Match; empty means all. The upstream stores them again even if it
+// number. topics is a pattern as of path.Match; empty means all. Any upstream but a table stores them again even if it
 // still has them. The replay is durable on return.
-func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err error) {
-	s.operating.Lock()
-	defer s.operating.Unlock()
-	if _, err := s.scheduler(name); err != nil {
+func (s *Set) Replay(ctx context.Context, name, topics string, since time.Time) (messages int64, err error) {
+	sched, err := s.scheduler(name)
+	if err != nil {
 		return 0, err
 	}
-	if _, err := path.Match(topics, ""); err != nil {
-		return 0, fmt.Errorf("%w: topic pattern %q: %w", ErrUnknown, topics, err)
+	sender := sched.sender.Load()
+	if sender.Rows != nil {
+		return s.orderJobs(ctx, replayJob{Upstream: name}, topics, since)
 	}
-	var chosen []*forwarder
-	preferred := map[string]bool{} // of the lanes that fail over to it
-	for l, forwarders := range s.activeLanes() {
-		if matches, _ := path.Match(topics, l.topic); !matches && topics != "" {
-			continue
-		}
-		if l.upstream == name {
-			chosen = append(chosen, forwarders...)
-		} else if r := l.route.Load(); r != nil && slices.Contains(r.Failover, name) {
-			preferred[l.upstream] = true
-		}
-	}
-	if chosen == nil && len(preferred) > 0 {
-		return 0, fmt.Errorf("%w: no route prefers %s; to send its failover traffic again, replay %s", ErrUnknown, name,
-			strings.Join(slices.Sorted(maps.Keys(preferred)), " and "))
-	}
-	if chosen == nil {
-		return 0, fmt.Errorf("%w: no route leads from a topic %q to %s", ErrUnknown, cmp.Or(topics, "*"), name)
+	s.operating.Lock()
+	defer s.operating.Unlock()
+	chosen, err := s.forwardersToReplay(name, topics)
+	if err != nil {
+		return 0, err
 	}
 	resume, err := s.pause(chosen)
 	defer resume()
@@ -70,8 +59,113 @@ func (s *Set) Replay(name, topics string, since time.Time) (messages int64, err 
 	}
 	return messages, s.rewind(targets, func(f *forwarder, from int64) {
 		f.restartSources(from, true)
-		f.correctFrom(from)
+		if sender.Tally == nil { // a table behind a broker knows a message by the time that it had at first
+			f.correctFrom(from)
+		}
 	})
+}
+
+// ReplaySelection is Replay for the messages of a selection. With unchanged, it sends those that on_change has kept local instead.
+func (s *Set) ReplaySelection(ctx context.Context, name, topics string, selection Selection, unchanged bool) (messages int64, err error) {
+	if _, err := s.scheduler(name); err != nil {
+		return 0, err
+	}
+	return s.orderJobs(ctx, replayJob{Upstream: name, Selection: selection, Unchanged: unchanged}, topics, time.Time{})
+}
+
+// orderJobs makes a job like the model for each queue that has messages for it, of those stored since a time. That may be zero.
+func (s *Set) orderJobs(ctx context.Context, model replayJob, topics string, storedSince time.Time) (messages int64, err error) {
+	if err := s.spool.AwaitDispatch(ctx); err != nil {
+		return 0, err
+	}
+	chosen, err := s.forwardersToReplay(model.Upstream, topics)
+	if err != nil {
+		return 0, err
+	}
+	var jobs []replayJob
+	starts := map[*forwarder]int64{}
+	for _, f := range chosen {
+		var from int64
+		if !storedSince.IsZero() {
+			if from, err = s.spool.SearchByTime(f.queue, storedSince.UnixMilli(), false); err != nil {
+				return 0, err
+			}
+		}
+		starts[f] = max(from, s.o.Streams.Floor(f.queue), f.queue.Min())
+		j, err := f.planJob(ctx, model, starts[f])
+		if err != nil {
+			return 0, err
+		}
+		if j.Left > 0 {
+			jobs, messages = append(jobs, j), messages+j.Left
+		}
+	}
+	if err := s.replays.save(jobs...); err != nil {
+		return 0, err
+	}
+	for f, from := range starts {
+		for track := 0; track < replayTrack && !storedSince.IsZero(); track++ { // a selection does not cover a range of offsets
+			s.o.Edge.Ledger(model.Upstream).ResolveFrom(forward.Source{Topic: f.queue.Topic(), Queue: int(f.queue.ID()), Track: track}, from)
+		}
+	}
+	return messages, nil
+}
+
+// planJob counts the messages of a job from an offset on, and narrows it to them. It leaves out what is still to be sent anyway.
+func (f *forwarder) planJob(ctx context.Context, j replayJob, from int64) (replayJob, error) {
+	at := f.snapshot().position
+	if at.cursor == nil {
+		return j, nil
+	}
+	j.Topic, j.Queue, j.Life = f.queue.Topic(), f.queue.ID(), at.cursor.Life()
+	to := at.cursor.Offset()
+	if j.Unchanged {
+		to = f.queue.DispatchedMax()
+	} else if at.live != nil {
+		to = max(to, at.live.Offset())
+	}
+	r, err := f.newReplayer(j)
+	if err != nil {
+		return j, err
+	}
+	err = r.Each(ctx, from, to, func(ms []message.Message, _, _ int64) error {
+		if ms = r.outgoing(ms); len(ms) == 0 {
+			return nil
+		}
+		if j.Left == 0 {
+			j.From, j.Next = ms[0].QueueOffset, ms[0].QueueOffset
+		}
+		j.To = ms[len(ms)-1].QueueOffset + 1
+		j.Left += int64(len(ms))
+		return nil
+	})
+	return j, err
+}
+
+// forwardersToReplay returns those that lead from some topics to an upstream. It fails if there is none.
+func (s *Set) forwardersToReplay(name, topics string) (chosen []*forwarder, err error) {
+	if _, err := path.Match(topics, ""); err != nil {
+		return nil, fmt.Errorf("%w: topic pattern %q: %w", ErrUnknown, topics, err)
+	}
+	preferred := map[string]bool{} // of the lanes that fail over to it
+	for l, forwarders := range s.activeLanes() {
+		if matches, _ := path.Match(topics, l.topic); !matches && topics != "" {
+			continue
+		}
+		if l.upstream == name {
+			chosen = append(chosen, forwarders...)
+		} else if r := l.route.Load(); r != nil && slices.Contains(r.Failover, name) {
+			preferred[l.upstream] = true
+		}
+	}
+	if chosen == nil && len(preferred) > 0 {
+		return nil, fmt.Errorf("%w: no route prefers %s; to send its failover traffic again, replay %s", ErrUnknown, name,
+			strings.Join(slices.Sorted(maps.Keys(preferred)), " and "))
+	}
+	if chosen == nil {
+		return nil, fmt.Errorf("%w: no route leads from a topic %q to %s", ErrUnknown, cmp.Or(topics, "*"), name)
+	}
+	return chosen, nil
 }
 
 // unreplayable counts the messages of unresolved ranges that no replay can reach.

@@ -18,12 +18,12 @@ func TestReplayFailsWhileABatchDoesNotEnd(t *testing.T) {
 		s.put("t", "", 10)
 		s.drained()
 		s.put("t", "", 1)
-		_, err := s.Replay("core", "", began)
+		_, err := s.Replay(t.Context(), "core", "", began)
 		want(t, "failed", err != nil, true)
 		close(w.release)
 		s.drained()
 		before := int(s.core.seen().wire) / bodyBytes
-		n, err := s.Replay("core", "", began)
+		n, err := s.Replay(t.Context(), "core", "", began)
 		s.must(err)
 		s.drained()
 		want(t, "replayed", n, 11)
@@ -41,7 +41,7 @@ func TestReplayIncludesMessagesThatOvertookTheBacklog(t *testing.T) {
 		since := time.Now()
 		s.put("t", "", 10)
 		pass(5 * time.Second)
-		n, err := s.Replay("core", "", since)
+		n, err := s.Replay(t.Context(), "core", "", since)
 		s.must(err)
 		s.drained()
 		want(t, "replayed", n, 10)
@@ -55,7 +55,7 @@ func TestReplayOfAFailoverUpstreamNamesThePreferredOne(t *testing.T) {
 		s.settings.Rules[0].Failover = []string{"spare"}
 		s.start()
 		s.put("t", "", 1)
-		_, err := s.Replay("spare", "", time.Now())
+		_, err := s.Replay(t.Context(), "spare", "", time.Now())
 		want(t, "error", fmt.Sprint(err), "wrong name: no route prefers spare; to send its failover traffic again, replay core")
 	})
 }

@@ -195,6 +195,11 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 			n := due.To - due.From
 			s.Backlog, s.BacklogBytes, s.OldestAge = s.Backlog+n, s.BacklogBytes+bytes/max(all, 1)*n, max(s.OldestAge, oldest)
 		}
+		var replayFailure *retryState
+		for _, j := range l.set.replaysOf(l.upstream, f.queue) {
+			backlog, s.Backlog = backlog+max(j.Left, 1), s.Backlog+max(j.Left, 1)
+			replayFailure = cmp.Or(replayFailure, j.failure)
+		}
 		c := condition{state: Online}
 		if since, stuck := overdue[f]; stuck {
 			c = condition{state: Stalled, since: since, why: "no acknowledgement, and the attempt does not end"}
@@ -202,6 +207,9 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 			c = shown.fault
 		} else if via != nil {
 			c = via.condition(backlog > 0)
+		}
+		if replayFailure != nil && !c.state.worse(Throttled) {
+			c = failedWith(Stalled, replayFailure.since, fmt.Errorf("cannot continue a replay: %w", replayFailure.err))
 		}
 		if c.state.worse(s.State) {
 			s.State, s.Since, s.LastError, s.reason = c.state, clock.Redate(c.since), c.why, c.reason

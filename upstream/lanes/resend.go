@@ -31,6 +31,8 @@ type resendOptions struct {
 	once      bool
 	automatic bool
 	wanted    func() bool // may be nil; asked when a batch has its permit
+	// shift is that of a replayJob, whose messages have their corrections already. They go as a backlog.
+	shift int64
 }
 
 var errNotWanted = errors.New("the messages are no longer to be sent")
@@ -65,7 +67,8 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		return forward.Result{Err: r.err}
 	}
 	independent := s.independent(s.spool.LookupQueue([]byte(topic), letters[0].QueueID))
-	sent := s.withPermit(ctx, r, independent, demand{class: classOf(policy), live: true, trial: o.once}, func(t *transmission) {
+	isJob := o.track >= forward.SelectionTrack
+	sent := s.withPermit(ctx, r, independent, demand{class: classOf(policy), live: !isJob, backlog: isJob, trial: o.once}, func(t *transmission) {
 		defer context.AfterFunc(ctx, t.cancel)()
 		if o.wanted != nil && !o.wanted() {
 			t.weigh(0, 0)
@@ -76,7 +79,9 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		if probe {
 			t.limit.Messages, t.limit.Bytes, t.looksAhead = probeReach, probeReachBytes, true
 		}
-		_, result.Err = s.loadCorrections(t, r, o.track, letters)
+		if !isJob {
+			_, result.Err = s.loadCorrections(t, r, o.track, letters)
+		}
 		if result.Err != nil {
 			return
 		}
@@ -98,6 +103,9 @@ func (s *Set) resendBatch(ctx context.Context, name string, letters []message.Me
 		if t.refusal != nil {
 			result.Err = fmt.Errorf("%w: the message at offset %d cannot go to %s now: %s", forward.ErrUnavailable, letters[0].QueueOffset, name, t.refusal.reason)
 			return
+		}
+		for i := range b.out {
+			b.out[i].QueueOffset += o.shift
 		}
 		t.outgoing = len(b.out)
 		t.weigh(b.bytes, b.bytes)

@@ -22,10 +22,12 @@ var revivedBatch = spool.Limit{Messages: 256, Bytes: 512 << 10}
 
 // revived returns the ranges of q that are due for an upstream, under its present name or a former one.
 func (s *Set) revived(name string, q *spool.Queue) []streams.Suspension {
-	return slices.DeleteFunc(s.o.Streams.Revived(q), func(due streams.Suspension) bool {
-		inherited := slices.Contains(s.history.load()[name].Formerly, due.Upstream) && cursorOf(q, due.Upstream) == nil
-		return due.Upstream != name && !inherited
-	})
+	return slices.DeleteFunc(s.o.Streams.Revived(q), func(due streams.Suspension) bool { return !s.succeeds(name, due.Upstream, q) })
+}
+
+// succeeds reports whether an upstream is the other one, or has taken over its cursor in q.
+func (s *Set) succeeds(name, other string, q *spool.Queue) bool {
+	return name == other || slices.Contains(s.history.load()[name].Formerly, other) && cursorOf(q, other) == nil
 }
 
 // awaitsExpiry reports whether the queue must not be forwarded from its cursor just now.

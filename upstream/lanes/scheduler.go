@@ -26,6 +26,7 @@ type scheduler struct {
 	tick       tick
 	changed    wake.Signal // wakes run
 	reviving   atomic.Bool // sendAllRevived runs
+	replaying  atomic.Bool // replayAll runs
 	running    bool        // guarded by Set.mu
 
 	mu            sync.Mutex

@@ -248,6 +248,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 		newest = f.overtaking.newest
 	}
 	reserve := func(bytes int) bool { return t.reserve(b, bytes) }
+	replayedTo := f.replayedTo()
 	t.fates = make([]fate, 0, len(b.read))
 	for i := range b.read {
 		m := &b.read[i]
@@ -268,6 +269,10 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 		case outgoing:
 			if t.sparse && !reserve(len(m.Body)) {
 				return nil
+			}
+			if m.QueueOffset < replayedTo {
+				properties := message.AppendPropertiesIf(nil, m.Properties, func([]byte) bool { return true })
+				m.Properties = forward.AppendReplayStamp(properties, properties, t.owner.deliveries.Edge(), numberOf(m))
 			}
 			if err := b.add(m, t.route.Transform, &t.corrections, f.lane.set, reserve); errors.Is(err, lanerule.ErrNoMemory) {
 				return nil // the queue gets another permit when memory is free

@@ -33,6 +33,7 @@ type Set struct {
 	changed wake.Signal  // wakes Run
 	due     wake.Signal  // wakes maintain
 	losses  lossQueue
+	replays replayJobs
 
 	timestamps *timestamps.Table
 	sweptKeys  atomic.Int64 // that all sweeps track
@@ -65,6 +66,9 @@ func New(o Options, sp *spool.Spool) (*Set, error) {
 	if err := s.history.open(o.FS, filepath.Join(o.Dir, "upstreams.json"), o.Logger); err != nil {
 		return nil, err
 	}
+	if err := s.replays.open(o.FS, filepath.Join(o.Dir, "replays.json"), o.Logger); err != nil {
+		return nil, err
+	}
 	if err := s.Check(o.Settings); err != nil {
 		return nil, err
 	}
@@ -89,6 +93,7 @@ func (s *Set) Run(ctx context.Context) error {
 	group.Go(func() error { s.timestamps.Run(ctx); return nil })
 	group.Go(func() error { s.watchTrends(ctx); return nil })
 	group.Go(func() error { s.runRevivals(ctx); return nil })
+	group.Go(func() error { s.runReplays(ctx); return nil })
 	group.Go(func() error { s.followClock(ctx); return nil })
 	hourly := time.NewTicker(time.Hour)
 	defer hourly.Stop()

@@ -1,16 +1,14 @@
 package postgres
 
 import (
-	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/sluicemq/sluice/internal/fleet/identity"
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/upstream/forward"
@@ -29,53 +27,38 @@ const (
 	maxTwins = 1 << 15
 )
 
-var errNoLookUp = errors.New("cannot look for the rows from before a restore")
-
-// countCopies takes the parameters of insertRows. It returns the number of each message that has equal rows, from 1, and how many.
-// It sorts where a join could compare each message with each row of its millisecond. Earlier releases have stored identity.PropertyVia,
-// and no body beside a raw_body.
-const countCopies = `WITH m AS (SELECT * FROM ROWS FROM (unnest($1),unnest($2),unnest($3),unnest($4),unnest($5),unnest($6),unnest($7),unnest($8)) ` +
-	`WITH ORDINALITY m(time,origin,topic,ordering_key,id,body,raw_body,properties,n)) ` +
-	`SELECT n, copies FROM (SELECT n, count(*) FILTER (WHERE n IS NULL) ` +
-	`OVER (PARTITION BY id,time,origin,topic,ordering_key,CASE WHEN raw_body IS NULL THEN body END,raw_body,properties) copies FROM (` +
-	`SELECT time,origin,topic,ordering_key,id,body::jsonb,raw_body,properties::jsonb,n FROM m UNION ALL ` +
-	`SELECT time,origin,topic,ordering_key,id,body::jsonb,raw_body,nullif(properties::jsonb-'` + identity.PropertyVia + `','{}'),NULL FROM %s ` +
-	`WHERE (origin,time) IN (SELECT origin,time FROM m)) a) b WHERE n>0 AND copies>0`
-
-// limitLookUp has a look-up fail if it takes longer than $1, as in a large table without an index, or if a policy would hide rows.
-const limitLookUp = `SELECT set_config('statement_timeout',$1,true), set_config('row_security','off',true)`
-
 // copies is what the driver keeps for look-ups.
 type copies struct {
-	count    string                    // countCopies for the table; empty with a statement
-	failedAt atomic.Pointer[time.Time] // when the server last refused one
+	count, guard string                    // countRows and guardGroups for the table; empty with a statement
+	failedAt     atomic.Pointer[time.Time] // when the server last refused one
 
 	mu sync.Mutex
-	// twins has the sorted offsets of the messages that were looked up. A producer can send equal messages in one
+	// twins has the sorted numbers of the messages that were looked up. A producer can send equal messages in one
 	// millisecond, and each row stands for only one of them.
-	twins, older map[digest][]int64
-	offsets      int // added to twins, which replaces older at maxTwins
+	twins, older map[twinKey][]int64
+	numbers      int // added to twins, which replaces older at maxTwins
 }
 
-// A digest is that of a row and its source.
-type digest [sha256.Size]byte
+// A twinKey has the hash of a row, and that of the source or the host which numbers its messages.
+type twinKey struct{ numberedBy, row uint64 }
 
-// earlierTwins remembers a message, and returns how many equal ones precede it.
-func (c *copies) earlierTwins(key digest, offset int64) int64 {
+// noteTwin remembers a message. It returns how many with its key precede it, and how many there are.
+func (c *copies) noteTwin(key twinKey, number int64) (earlier, all int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.twins == nil || c.offsets >= maxTwins {
-		c.older, c.twins, c.offsets = c.twins, map[digest][]int64{}, 0
+	if c.twins == nil || c.numbers >= maxTwins {
+		c.older, c.twins, c.numbers = c.twins, map[twinKey][]int64{}, 0
 	}
-	offsets := c.twins[key]
-	if offsets == nil {
-		offsets = c.older[key]
+	numbers := c.twins[key]
+	if numbers == nil {
+		numbers = c.older[key]
 	}
-	n, known := slices.BinarySearch(offsets, offset)
+	n, known := slices.BinarySearch(numbers, number)
 	if !known {
-		c.twins[key], c.offsets = slices.Insert(offsets, n, offset), c.offsets+1
+		numbers = slices.Insert(numbers, n, number)
+		c.twins[key], c.numbers = numbers, c.numbers+1
 	}
-	return int64(n)
+	return int64(n), int64(len(numbers))
 }
 
 // findFormerStore takes the cursors of an earlier id of the core for a fork.
@@ -104,24 +87,18 @@ func mayBeCopy(m *message.Message, forkedAt int64) bool {
 
 // leaveOutCopies takes the rows that the table has already out of a request.
 func (r *request) leaveOutCopies() error {
-	forkedAt := r.transfer.ForkedAt()
-	var doubtful []int
-	for i := 0; i < len(r.messages) && forkedAt != 0 && !r.transfer.Probe; i++ {
-		if mayBeCopy(&r.messages[i], forkedAt) {
-			doubtful = append(doubtful, i)
-		}
-	}
-	if len(doubtful) == 0 {
+	if r.transfer.Probe {
 		return nil
 	}
-	var err error
-	if r.copies, err = r.findCopies(doubtful); errors.Is(err, errNoLookUp) {
-		r.transfer.ReportCopies(r.messages[doubtful[0]].QueueOffset, r.messages[doubtful[len(doubtful)-1]].QueueOffset+1)
-		return nil
-	}
-	if len(r.copies) == 0 {
+	restored, err := r.findRestored()
+	if err != nil {
 		return err
 	}
+	replayed, err := r.findReplayed()
+	if r.copies = slices.Concat(restored, replayed); len(r.copies) == 0 {
+		return err
+	}
+	slices.Sort(r.copies)
 	var missing []message.Message
 	for i := range r.messages {
 		if _, isCopy := slices.BinarySearch(r.copies, i); !isCopy {
@@ -129,58 +106,46 @@ func (r *request) leaveOutCopies() error {
 		}
 	}
 	r.store = r.encode(missing).store
-	return nil
+	return err
 }
 
-// findCopies returns the sorted indexes of those doubtful messages that the table has.
-func (r *request) findCopies(doubtful []int) (found []int, _ error) {
+// findRestored returns the indexes of the messages that another history of the spool has stored.
+func (r *request) findRestored() (found []int, _ error) {
+	forkedAt := r.transfer.ForkedAt()
+	var doubtful []message.Message
+	var indexes []int
+	for i := 0; i < len(r.messages) && forkedAt != 0; i++ {
+		if m := &r.messages[i]; mayBeCopy(m, forkedAt) && !isReplayed(m) {
+			doubtful, indexes = append(doubtful, *m), append(indexes, i)
+		}
+	}
+	if len(doubtful) == 0 {
+		return nil, nil
+	}
+	counts, err := r.lookUp(doubtful)
+	if errors.Is(err, errNoLookUp) {
+		r.transfer.ReportCopies(doubtful[0].QueueOffset, doubtful[len(doubtful)-1].QueueOffset+1)
+		return nil, nil
+	}
+	source := xxhash.Sum64String(r.transfer.Source.Key())
+	for i, c := range counts {
+		if earlier, _ := r.d.copies.noteTwin(twinKey{source, c.Content}, doubtful[i].QueueOffset); c.Equal > earlier {
+			found = append(found, indexes[i])
+		}
+	}
+	return found, err
+}
+
+// lookUp is Driver.lookUp, but spares the server for a while after a refusal.
+func (r *request) lookUp(ms []message.Message) ([]forward.RowCount, error) {
 	d := r.d
 	if at := d.copies.failedAt.Load(); !d.ownsTable() || at != nil && time.Since(*at) < forkMargin {
 		return nil, errNoLookUp
 	}
-	rows, one, edge := &columnArrays{whole: true}, new(row), []byte(d.Ledger().Edge())
-	var twins []int64
-	for _, i := range doubtful {
-		if err := one.fill(r.transfer, &r.messages[i], edge); err != nil {
-			return nil, err
-		}
-		rows.add(one)
-		columns := [][]byte{one.origin, one.topic, one.orderingKey, one.id, one.body, one.rawBody, one.properties}
-		key := sha256.Sum256(fmt.Appendf(nil, "%v %d %q", r.transfer.Source, one.time, columns))
-		twins = append(twins, d.copies.earlierTwins(key, r.messages[i].QueueOffset))
+	counts, err := d.lookUp(r.ctx, r.transfer, ms)
+	if errors.Is(err, errNoLookUp) {
+		d.copies.failedAt.Store(new(time.Now()))
+		d.pool.log.Warn("cannot look for the rows from before a restore or a replay; reporting their range instead", "err", err)
 	}
-	counts, err := d.countCopies(r.ctx, rows)
-	if err != nil {
-		return nil, err
-	}
-	for _, row := range counts {
-		var n, count int64
-		if !scan(row, &n, &count) || n < 1 || n > int64(len(doubtful)) {
-			return nil, errUnexpected
-		}
-		if count > twins[n-1] {
-			found = append(found, doubtful[n-1])
-		}
-	}
-	slices.Sort(found)
-	return found, nil
-}
-
-// countCopies returns the result of that statement. The error is errNoLookUp unless another attempt may succeed.
-func (d *Driver) countCopies(ctx context.Context, rows *columnArrays) (counts [][]string, _ error) {
-	limit := command{sql: limitLookUp, parameters: text(decimal(min(d.pool.timeout*3/4, time.Hour).Milliseconds()))}
-	count := rows.commands(d.copies.count)[0]
-	count.rows = &counts
-	_, err := d.transactUntil(ctx, "ROLLBACK", []command{limit, count})
-	switch response, responded := errors.AsType[*serverError](err); {
-	case !responded:
-		return counts, err
-	case response.Code == undefinedTable:
-		return nil, nil
-	case response.Code == lockNotAvailable, response.Code != queryCanceled && slices.Contains(serverClasses, classOf(response.PgError)):
-		return nil, fmt.Errorf("%s: %w", errNoLookUp.Error(), err)
-	}
-	d.copies.failedAt.Store(new(time.Now()))
-	d.pool.log.Warn("cannot look for the rows from before a restore; reporting their range instead", "err", err)
-	return nil, errNoLookUp
+	return counts, err
 }

@@ -7,7 +7,7 @@
 // the next request or an inspection finds (audit.go).
 //
 // Upstreams that write the same rows into one database share their cursors (peers.go). A restored spool has other
-// offsets than its cursors, so its rows are compared with the table's instead (copies.go).
+// offsets than its cursors, so its rows are compared with the table's instead (copies.go). So are those of a replay (replay.go).
 //
 // No transaction relies on the state of its session, not even on a prepared statement, so a pooler may give each to another.
 // A login ends the sessions that the driver has abandoned (sessions.go).
@@ -100,7 +100,7 @@ func New(o Options) (*Driver, error) {
 			return nil, fmt.Errorf("table: %w", err)
 		}
 		d.statement, d.rows = fmt.Sprintf(insertRows, table.SQL()), newRowTable(table)
-		d.copies.count = fmt.Sprintf(countCopies, table.SQL())
+		d.copies.count, d.copies.guard = fmt.Sprintf(countRows, table.SQL()), fmt.Sprintf(guardGroups, table.SQL())
 	}
 	if d.pool, err = newPool(url, &o, func() string { return d.Ledger().Name() }); err != nil {
 		return nil, err
@@ -136,7 +136,7 @@ func (d *Driver) Reset(forward.Remedy) { d.pool.closeAll() }
 
 // Features implements forward.Sender.
 func (d *Driver) Features() forward.Features {
-	return forward.Features{
+	features := forward.Features{
 		Destination: d.destination, UseLedger: d.UseLedger, Link: d.pool.link, UseSecret: d.pool.usePassword,
 		Sharing: &forward.Sharing{SameTarget: d.sameTarget, Session: d.session(), Store: d.store},
 		Confirm: d.Audit, Problems: d.problems, LargeApart: true, BodyBytes: d.bodyBytes,
@@ -147,4 +147,8 @@ func (d *Driver) Features() forward.Features {
 			return d.verify(ctx)
 		},
 	}
+	if d.ownsTable() {
+		features.Rows = d.countRows
+	}
+	return features
 }

@@ -23,6 +23,7 @@ var columnNames = []string{"time", "origin", "topic", "ordering_key", "id", "bod
 const (
 	timeType, textType, byteaType, jsonbType = 1184, 25, 17, 3802
 	timeArray, textArray, byteaArray         = 1185, 1009, 1001
+	bigintType                               = 20
 )
 
 // JSON goes as text, so that the server converts one row at a time and reuses that memory.

@@ -104,6 +104,7 @@ type request struct {
 	slots  []forward.Slot
 	rest   []message.Message // of the batch
 	copies []int             // indexes of the messages that are left out, because the table has them
+	guards []command         // fail if that is no longer all of them
 	err    error
 }
 
@@ -141,6 +142,7 @@ func (r *request) commit() error {
 	source, last := r.transfer.SourceName(), &r.messages[len(r.messages)-1]
 	to := forward.Cursor{Next: last.QueueOffset + 1, Fingerprint: cargo.Fingerprint(last)}
 	cursors, own := r.withGuards(d.advance(source, &forward.Cursor{Ticket: st.Ticket, Next: st.Next}, &to))
+	cursors = append(cursors, r.guards...)
 	sent, err := d.transact(r.ctx, append(cursors, r.store...)...)
 	response, aborted := errors.AsType[*serverError](err)
 	switch {
@@ -162,7 +164,7 @@ func (r *request) commit() error {
 	}
 	forward.Mark(r.slots, forward.Refused)
 	switch {
-	case response.command >= len(cursors):
+	case response.command >= len(cursors), response.command >= len(cursors)-len(r.guards) && response.Code == undefinedTable:
 		d.division.refused(source, len(r.messages), to.Next, response)
 		return d.refusal(response)
 	case response.command != own && isFenced(response):

@@ -17,11 +17,15 @@ type frame struct {
 }
 
 // load returns the body of a landing request, and describes it in h. With derive, the broker computes the fingerprints.
-func (f *frame) load(h *protocol.LandMessagesRequest, ms []message.Message, c forward.Compression, derive bool) []byte {
+// The messages before the offset replayedTo are stamped, so that a table behind the broker looks for their rows.
+func (f *frame) load(h *protocol.LandMessagesRequest, ms []message.Message, c forward.Compression, derive bool, replayedTo int64) []byte {
 	f.entries = f.entries[:0]
 	for i := range ms {
 		m := ms[i]
 		f.forward(&m)
+		if m.QueueOffset < replayedTo {
+			f.props = forward.AppendReplayStamp(f.props, f.props, h.Edge, m.QueueOffset)
+		}
 		m.Properties = f.props
 		if derive {
 			f.entries = cargo.AppendDerivedEntry(f.entries, &m, cargo.Fingerprint(&ms[i]))

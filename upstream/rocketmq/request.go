@@ -64,7 +64,7 @@ func (r *request) Send() (n int, err error) {
 	defer r.s.putFrame(f)
 	h := protocol.LandMessagesRequest{OpenLandingRequest: r.s.cursorName(&st.Note, r.topic), QueueID: r.target.QueueID, Ticket: st.Ticket, After: st.Next}
 	derive := size <= smallBatch && r.conn.derives.Load() // it costs both ends a checksum, which a backlog is spared
-	body := f.load(&h, r.rest[:n], compression, derive)
+	body := f.load(&h, r.rest[:n], compression, derive, st.ReplayedTo)
 	r.t.WireBytes += frameBytes + len(body)
 	r.call = r.conn.startOn(r.ctx, protocol.NewRequest(protocol.LandMessages, &h, body), r.t.Apart)
 	r.slots, st.Next = r.slots[:n], r.rest[n-1].QueueOffset+1

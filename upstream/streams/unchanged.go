@@ -19,8 +19,8 @@ import (
 // local. A power cut or a fail-over keeps a prefix of the log and no references, so it never leaves such a message
 // without its reference. The mark is part of the record, so all routes and replays follow the same decision.
 
-// unchangedMark begins the properties of an unchanged message.
-var unchangedMark = message.AppendProperty(nil, delay.PropertyLocal, "unchanged")
+// UnchangedMark begins the properties of an unchanged message.
+var UnchangedMark = message.AppendProperty(nil, delay.PropertyLocal, "unchanged")
 
 // appendCompared is commit.Append for admitted messages of which some have a stream with OnChange.
 // The caller holds the fence.
@@ -63,7 +63,7 @@ func (t *Table) markUnchanged(b *spool.Batch, from, to int) []comparison {
 	var topic string
 	var r *references
 	var marked []byte
-	b.Revise(from, to, len(unchangedMark), func(i int, m *message.Message, room int) bool {
+	b.Revise(from, to, len(UnchangedMark), func(i int, m *message.Message, room int) bool {
 		if m.Topic != topic {
 			topic, r = m.Topic, t.Of(m.Topic).references
 		}
@@ -71,16 +71,16 @@ func (t *Table) markUnchanged(b *spool.Batch, from, to int) []comparison {
 			return false
 		}
 		var wasMarked bool
-		m.Properties, wasMarked = bytes.CutPrefix(m.Properties, unchangedMark)
+		m.Properties, wasMarked = bytes.CutPrefix(m.Properties, UnchangedMark)
 		local, mustGo := kindOf(m)
 		if local {
 			return false
 		}
 		c := comparison{index: i, admittedSize: int(m.StoreSize)}
-		c.unchanged, c.reference = r.judge(m, mustGo || !wasMarked && room < len(unchangedMark), now)
+		c.unchanged, c.reference = r.judge(m, mustGo || !wasMarked && room < len(UnchangedMark), now)
 		compared = append(compared, c)
 		if c.unchanged {
-			marked = append(append(marked[:0], unchangedMark...), m.Properties...)
+			marked = append(append(marked[:0], UnchangedMark...), m.Properties...)
 			m.Properties = marked
 		}
 		return c.unchanged != wasMarked
@@ -130,7 +130,7 @@ func (t *Table) unchangedIn(q *spool.Queue, from, to int64) (sum amount) {
 		result := t.spool.Read(q, from, spool.Limit{Messages: int(min(to-from, 4096)), Bytes: 1 << 20}, nil, &records)
 		records.Each(func(record []byte) bool {
 			v, err := message.ViewOf(record)
-			if err == nil && v.QueueOffset() < to && bytes.HasPrefix(v.Properties(), unchangedMark) {
+			if err == nil && v.QueueOffset() < to && bytes.HasPrefix(v.Properties(), UnchangedMark) {
 				sum = sum.plus(amount{1, int64(len(record))})
 			}
 			return true

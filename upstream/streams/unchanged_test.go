@@ -72,7 +72,7 @@ func (s *site) goes(topic, want string, messages ...message.Message) {
 		if !bytes.Equal(m.Body, messages[i].Body) {
 			s.t.Fatalf("%q is stored as %q", messages[i].Body, m.Body)
 		}
-		got += map[bool]string{true: "-", false: "+"}[bytes.HasPrefix(m.Properties, unchangedMark)]
+		got += map[bool]string{true: "-", false: "+"}[bytes.HasPrefix(m.Properties, UnchangedMark)]
 	}
 	if got != want {
 		s.t.Errorf("the messages go as %s, want %s", got, want)
@@ -145,13 +145,13 @@ func TestMessagesThatAlwaysGoClearTheReference(t *testing.T) {
 		for _, special := range []message.Message{
 			freezer("a", 1, message.PropertyReplyToClient, "c"), freezer("a", 1, mqttprops.Response, "r"), freezer("a", 1, mqttprops.Retain, "true"),
 			freezer("a", 1, httpprops.RelayRequest, "POST /write"), {Body: []byte(`{"id":"a","c":1}`)},
-			freezer("a", 1, "long", strings.Repeat("x", free-len(unchangedMark))), // the mark does not fit
+			freezer("a", 1, "long", strings.Repeat("x", free-len(UnchangedMark))), // the mark does not fit
 		} {
 			s.goes("t", "-+++-", m, special, special, m, m)
 		}
 		must(t, s.send("t", freezer("a", 1, message.PropertyDelay, "1")))
 		pass(2 * time.Second)
-		if last := s.stored("t")[31]; bytes.HasPrefix(last.Properties, unchangedMark) {
+		if last := s.stored("t")[31]; bytes.HasPrefix(last.Properties, UnchangedMark) {
 			t.Error("a delayed message stays local")
 		}
 		s.goes("t", "+", m)
@@ -245,7 +245,7 @@ func TestConcurrentProducersOfOneKeyMisleadNobody(t *testing.T) {
 		for _, m := range s.stored("t") {
 			id := string(bodyfield.Of(&m).Field("id").Text())
 			celsius, _ := strconv.ParseFloat(string(bodyfield.Of(&m).Field("c")), 64)
-			unchanged := bytes.HasPrefix(m.Properties, unchangedMark)
+			unchanged := bytes.HasPrefix(m.Properties, UnchangedMark)
 			if unchanged != (math.Abs(celsius-known[id]) < 0.45) {
 				t.Fatalf("message %d has %v after %v, and unchanged is %v", m.QueueOffset, celsius, known[id], unchanged)
 			}

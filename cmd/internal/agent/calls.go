@@ -41,9 +41,9 @@ func (a *Agent) Serve(ctx context.Context, c fleet.Call) fleet.Response {
 	if !c.ReadsAll && !c.ShowsLetter() {
 		w.body = redact.JSON(w.body, a.process.Values().Replace)
 	}
-	r := fleet.NewResponse(cmp.Or(w.status, http.StatusOK), w.body)
-	if w.overflow || len(r.Packed) > fleet.MaxPackedResponse {
-		return fleet.Refusal(http.StatusInsufficientStorage, "the response exceeds %s, or %s compressed; %s", units.Size(fleet.MaxResponse), units.Size(fleet.MaxPackedResponse), advice)
+	r, fits := w.response(advice)
+	if !fits {
+		return r
 	}
 	size := int64(len(r.Packed))
 	essential := size <= maxEssentialResponse && (required == fleet.Manage || c.Path == fleet.OverlayRoute)
@@ -51,6 +51,20 @@ func (a *Agent) Serve(ctx context.Context, c fleet.Call) fleet.Response {
 		return fleet.Refusal(http.StatusInsufficientStorage, "the response of %s would leave too little of the edge's daily budget; %s", units.Size(size), advice)
 	}
 	return r
+}
+
+// TransportTo returns the transport to some control routes of this process, without the limits of an edge.
+func TransportTo(routes http.Handler) fleet.Transport {
+	return func(ctx context.Context, c fleet.Call) (fleet.Response, error) {
+		request, err := http.NewRequestWithContext(ctx, c.Method, c.Path, bytes.NewReader(c.Body))
+		if err != nil {
+			return fleet.Response{}, err
+		}
+		w := &responseBuffer{header: http.Header{}}
+		routes.ServeHTTP(w, request)
+		r, _ := w.response("narrow the request")
+		return r, nil
+	}
 }
 
 // fitsDailyBudget reports whether a response of this size leaves the edge enough budget to stay connected.
@@ -69,6 +83,15 @@ type responseBuffer struct {
 	status   int
 	body     []byte
 	overflow bool
+}
+
+// response returns what was written, or a refusal with some advice if that is too large.
+func (w *responseBuffer) response(advice string) (r fleet.Response, fits bool) {
+	r = fleet.NewResponse(cmp.Or(w.status, http.StatusOK), w.body)
+	if w.overflow || len(r.Packed) > fleet.MaxPackedResponse {
+		return fleet.Refusal(http.StatusInsufficientStorage, "the response exceeds %s, or %s compressed; %s", units.Size(fleet.MaxResponse), units.Size(fleet.MaxPackedResponse), advice), false
+	}
+	return r, true
 }
 
 func (w *responseBuffer) Header() http.Header { return w.header }

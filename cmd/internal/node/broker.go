@@ -2,12 +2,14 @@ package node
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sluicemq/sluice/broker"
 	"github.com/sluicemq/sluice/broker/transaction"
+	"github.com/sluicemq/sluice/cmd/internal/agent"
 	"github.com/sluicemq/sluice/cmd/internal/monitor"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/configs"
@@ -69,6 +71,7 @@ func (n *Node) newBrokerService(c *configs.Config, o broker.Options, store *spoo
 	if routes {
 		o.DeleteTopic = func(topic string, remove func() error) error { return part.Router.DeleteTopic(topic, remove) }
 		o.AdmitForwarded = func(topic string) error { return part.Router.AdmitForwarded(topic) }
+		o.CallRoutes = agent.TransportTo(http.HandlerFunc(n.controlRouter))
 	}
 	b, err := broker.New(o, store)
 	if err != nil {

@@ -117,6 +117,7 @@ var specs = []Spec{
 	{Name: "lanes/commands.json", Class: Replicated, Policy: Report, Effect: "the core may show wrong states for earlier commands", Fix: "Ask their consumers before you send one again"},
 	{Name: "lanes/overlay.json", Class: Replicated, Policy: Report, Effect: "the edge may lack the configuration from its core until it connects", Fix: "Check 'sluice config show'"},
 	{Name: "lanes/timestamps.json", Class: Replicated, Policy: Report, Effect: "messages from before a step of the clock may be sent with wrong times", Fix: "Check their times at the destination"},
+	{Name: "lanes/replays.json", Class: Replicated, Policy: Report, Effect: "a replay may have ended early, or may run again", Fix: "Order the unfinished replays again"},
 	{Name: "lanes/dismissed.json", Class: Replicated, Policy: Report, Effect: "losses that were dismissed may be reported again", Fix: "Dismiss them again"},
 	{Name: "lanes/link-*", Class: Replicated, Policy: Report, Effect: "the upstream's profile and used daily budget may have been reset", Fix: "Check 'sluice upstream list'"},
 	{Name: "lanes/mqtt-*", Class: Replicated, Policy: Report, Hot: true, Effect: "an MQTT downlink may repeat messages or miss a lost session, and the server may keep an older retained message", Fix: "Check the latest commands and retained messages"},

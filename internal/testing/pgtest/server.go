@@ -21,6 +21,7 @@ type Row struct {
 	Stored time.Time
 
 	columns string // all values, for comparisons
+	group   string // time, origin, topic and id
 }
 
 // A Hook returns the SQLSTATE with which a statement fails, or "". rows are those that it would insert.

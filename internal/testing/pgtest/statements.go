@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -62,6 +63,7 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 	case is("SELECT set_config('lock_timeout'"):
 		c.lockTimeout = time.Duration(integer(p[0])) * time.Millisecond
 		return result{}.with(p[0], "", s.starts), nil
+	case is("SELECT pg_advisory_xact_lock(hashtext('sluice replay"):
 	case is("EXPLAIN"), is("SELECT set_config("):
 	case is("CREATE") && !onCursors:
 		s.hasTable = true
@@ -79,7 +81,9 @@ func (c *session) execute(sql string, p []string) (result, *pgproto3.ErrorRespon
 	case onCursors, !s.hasTable:
 		return fail("42P01", "relation does not exist")
 	case is("WITH m AS"):
-		return s.countCopies(decodeRows(p)), nil
+		return s.countRows(decodeRows(p)), nil
+	case is("SELECT CASE WHEN count(*)"):
+		return s.guardGroups(p)
 	case rows != nil:
 		c.rows = append(c.rows, rows...)
 	default:
@@ -111,18 +115,47 @@ func (c *session) executeOnSessions(is func(prefix string) bool, p []string) (ro
 	return rows, true
 }
 
-// countCopies returns the number of each wanted row that the table has, from 1, and how often.
-func (s *Server) countCopies(wanted []Row) (rows result) {
+// countRows returns the number of each wanted row whose group the table has, from 1, the rows of that, and the equal ones.
+func (s *Server) countRows(wanted []Row) (rows result) {
 	counts := map[string]int{}
 	for _, row := range s.rows {
+		counts[row.group]++
 		counts[row.columns]++
 	}
 	for i, row := range wanted {
-		if n := counts[row.columns]; n > 0 {
-			rows = rows.with(i+1, n)
+		if n := counts[row.group]; n > 0 {
+			rows = rows.with(i+1, n, counts[row.columns])
 		}
 	}
 	return rows
+}
+
+// guardGroups fails unless the groups in the first four parameters have as many rows as the last one says.
+func (s *Server) guardGroups(p []string) (result, *pgproto3.ErrorResponse) {
+	groups := groupsOf(p[0], p[1], p[2], p[3])
+	expected := int64(binary.BigEndian.Uint64([]byte(p[4])))
+	for _, row := range s.rows {
+		if slices.Contains(groups, row.group) {
+			expected--
+		}
+	}
+	if expected != 0 {
+		return fail("22P02", "sluice: the cursor has changed")
+	}
+	return nil, nil
+}
+
+// groupsOf joins the arrays of time, origin, topic and id.
+func groupsOf(arrays ...string) (groups []string) {
+	for _, array := range arrays {
+		for i, value := range decodeArray(array) {
+			if i == len(groups) {
+				groups = append(groups, "")
+			}
+			groups[i] += string(value) + "\x00"
+		}
+	}
+	return groups
 }
 
 func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (result, *pgproto3.ErrorResponse) {
@@ -184,13 +217,14 @@ func (s *Server) list(edge string, known int64) (rows result) {
 
 // decodeRows reads the arrays of the table's columns.
 func decodeRows(arrays []string) (rows []Row) {
-	const topic, body, rawBody = 2, 5, 6
+	const topic, id, body, rawBody = 2, 4, 5, 6
+	groups := groupsOf(arrays[0], arrays[1], arrays[topic], arrays[id])
 	var columns [8][][]byte
 	for i := range columns {
 		columns[i] = decodeArray(arrays[i])
 	}
 	for i, name := range columns[topic] {
-		row := Row{Topic: string(name), Body: columns[rawBody][i], Stored: time.Now()}
+		row := Row{Topic: string(name), Body: columns[rawBody][i], Stored: time.Now(), group: groups[i]}
 		if columns[body][i] != nil {
 			row.Body = columns[body][i]
 		}
