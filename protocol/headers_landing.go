@@ -97,6 +97,8 @@ type LandedTally struct {
 	Next int64       `json:"next"` // queue offset to go on from
 	Min  int64       `json:"min"`  // of the queue
 	Max  int64       `json:"max"`
+	// Stamps says that the broker's tables leave out the replayed messages that they have; see cargo.PropertyReplay.
+	Stamps bool `json:"stamps,omitempty"`
 }
 
 // A LandedRun is messages whose sequence numbers follow each other.

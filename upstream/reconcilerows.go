@@ -47,9 +47,11 @@ func (p *routeProof) compareRows(ctx context.Context, surveys []*survey) error {
 		for _, s := range surveys {
 			var err error
 			if all, err = p.lookUp(ctx, all, s, inPass); err != nil {
+				p.leg(p.ask.Origin).Counts[edge.Unasked] += messages
 				return err
 			}
 		}
+		messages -= int64(len(all))
 		slices.SortFunc(all, func(a, b lookedUp) int { return cmp.Compare(a.Group, b.Group) })
 		var failed []judged
 		for len(all) > 0 {

@@ -21,7 +21,7 @@ const (
 
 // Tally reads a bounded part of a queue and returns what of it landed under a cursor.
 func (t *Table) Tally(ctx context.Context, id ID, h *protocol.TallyLandedRequest) (protocol.LandedTally, error) {
-	sp, tally := t.o.Spool, protocol.LandedTally{Next: h.Offset}
+	sp, tally := t.o.Spool, protocol.LandedTally{Next: h.Offset, Stamps: true}
 	if err := sp.AwaitDispatch(ctx); err != nil {
 		return tally, err
 	}

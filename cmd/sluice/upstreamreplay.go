@@ -13,6 +13,8 @@ import (
 	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
+const replayRoute = "/v1/upstreams/replay"
+
 func newUpstreamReplay() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replay UPSTREAM --since TIME",
@@ -41,43 +43,46 @@ until the replay is done.`,
 		if order.Selection, err = chosen.selection(cmd); err != nil {
 			return err
 		}
-		var n int64
+		var outcome lanes.Outcome
 		if selects(cmd) && ctl.atCore(cmd.Context()) {
-			n, err = replayAtCore(ctl, order)
+			outcome, err = replayAtCore(ctl, order)
 		} else {
-			n, err = orderLanes(cmd.Context(), ctl, "replay", order)
+			err = ctl.call(cmd.Context(), http.MethodPost, replayRoute, order, &outcome)
 		}
-		if err != nil && n == 0 {
+		if err != nil && outcome.Messages == 0 {
 			return err
 		}
-		return errors.Join(err, printOutcome(cmd, *asJSON, upstreamOutcome{args[0], n},
-			"%s will be sent to %s again; 'sluice upstream drain %[2]s' waits for them", messageCount(n), args[0]))
+		text := "%s will be sent to %s again; 'sluice upstream drain %[2]s' waits for them"
+		if outcome.Table {
+			text = "%s will be compared with %s, which gets the rows that it lacks; 'sluice upstream drain %[2]s' waits for that"
+		}
+		return errors.Join(err, printOutcome(cmd, *asJSON, upstreamOutcome{args[0], outcome.Messages}, text, messageCount(outcome.Messages), args[0]))
 	}
 	return cmd
 }
 
-// replayAtCore orders a replay at each broker group that has such a route, and returns the sum of their messages.
-func replayAtCore(ctl *controlFlags, order lanes.Order) (messages int64, _ error) {
+// replayAtCore orders a replay at each broker group that has such a route, and sums their outcomes.
+func replayAtCore(ctl *controlFlags, order lanes.Order) (sum lanes.Outcome, _ error) {
 	if order.Unchanged {
-		return 0, usagef("only an edge has unchanged readings; name it with --edge ID")
+		return sum, usagef("only an edge has unchanged readings; name it with --edge ID")
 	}
 	unrouted := errors.New("the core has no routes; name an edge with --edge ID")
 	accepted := false
 	err := ctl.withCore(func(ctx context.Context, c *client.Client) error {
-		return callBrokers(ctx, c, "/v1/upstreams/replay", order, func(outcome lanes.Outcome, err error) error {
+		return callBrokers(ctx, c, replayRoute, order, func(outcome lanes.Outcome, err error) error {
 			if refusal, ok := errors.AsType[*control.Error](err); ok && refusal.Status == http.StatusBadRequest {
 				unrouted = err
 				return nil
 			}
-			messages += outcome.Messages
+			sum = lanes.Outcome{Messages: sum.Messages + outcome.Messages, Table: outcome.Table}
 			accepted = true
 			return err
 		})
 	})
 	if err == nil && !accepted {
-		return 0, usageError{unrouted}
+		return sum, usageError{unrouted}
 	}
-	return messages, err
+	return sum, err
 }
 
 func newUpstreamDismiss(s streams) *cobra.Command {

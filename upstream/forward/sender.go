@@ -86,6 +86,8 @@ type Features struct {
 	// Tally calls found with each run of a source's messages in [from, to) that an upstream topic holds. trimmed
 	// means that it has deleted old messages. The error wraps ErrNoCursor where a receiver cannot tell.
 	Tally func(ctx context.Context, n Note, topic string, from, to int64, found func(protocol.LandedRun) error) (trimmed bool, err error)
+	// CheckReplay fails if the receiver of a topic is known to forward replayed messages to a table as if they were new.
+	CheckReplay func(ctx context.Context, topic string) error
 	// Rows is nil unless the upstream is a table, which stores a replayed message only if it lacks that. It returns the
 	// count of each message of a batch, and may run beside Start.
 	Rows func(ctx context.Context, b Batch) ([]RowCount, error)

@@ -177,6 +177,7 @@ type Order struct {
 // An Outcome is the answer to an Order.
 type Outcome struct {
 	Messages int64 `json:"messages"`
+	Table    bool  `json:"table,omitempty"` // a replay's upstream is one
 }
 
 // Mount adds GET /v1/upstreams, which answers with a Status, and below it POST profile, drain,
@@ -210,7 +211,8 @@ func (s *Set) Mount(mux *http.ServeMux) {
 			if errors.Is(err, ErrUnknown) {
 				err = control.Errorf(http.StatusBadRequest, "%v", err)
 			}
-			return Outcome{n}, err
+			sched := s.plan.Load().schedulers[o.Upstream]
+			return Outcome{n, verb == "replay" && sched != nil && sched.sender.Load().Rows != nil}, err
 		}))
 	}
 }

@@ -100,6 +100,9 @@ func (s *Set) orderJobs(ctx context.Context, model replayJob, topics string, sto
 			jobs, messages = append(jobs, j), messages+j.Left
 		}
 	}
+	if err := s.checkReceiver(ctx, jobs); err != nil {
+		return 0, err
+	}
 	if err := s.replays.save(jobs...); err != nil {
 		return 0, err
 	}
@@ -109,6 +112,25 @@ func (s *Set) orderJobs(ctx context.Context, model replayJob, topics string, sto
 		}
 	}
 	return messages, nil
+}
+
+// receiverCheckTimeout lets an operator order a replay while its upstream is away.
+const receiverCheckTimeout = 10 * time.Second
+
+// checkReceiver applies forward.Features.CheckReplay to the topics of some jobs, of which those of one topic are adjacent.
+func (s *Set) checkReceiver(ctx context.Context, jobs []replayJob) error {
+	ctx, cancel := context.WithTimeout(ctx, receiverCheckTimeout)
+	defer cancel()
+	for i, j := range jobs {
+		r := s.plan.Load().route(j.Upstream, j.Topic)
+		if r == nil || i > 0 && jobs[i-1].Topic == j.Topic || r.schedulers[0].sender.Load().CheckReplay == nil {
+			continue
+		}
+		if err := r.schedulers[0].sender.Load().CheckReplay(ctx, r.topic); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // planJob counts the messages of a job from an offset on, and narrows it to them. It leaves out what is still to be sent anyway.

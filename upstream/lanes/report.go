@@ -209,7 +209,7 @@ func (l *lane) status(forwarders []*forwarder, overdue map[*forwarder]time.Time)
 			c = via.condition(backlog > 0)
 		}
 		if replayFailure != nil && !c.state.worse(Throttled) {
-			c = failedWith(Stalled, replayFailure.since, fmt.Errorf("cannot continue a replay: %w", replayFailure.err))
+			c = failedWith(Offline, replayFailure.since, fmt.Errorf("cannot continue a replay: %w", replayFailure.err))
 		}
 		if c.state.worse(s.State) {
 			s.State, s.Since, s.LastError, s.reason = c.state, clock.Redate(c.since), c.why, c.reason

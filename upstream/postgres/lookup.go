@@ -37,7 +37,11 @@ const limitLookUp = `SELECT set_config('statement_timeout',$1,true), set_config(
 
 // countRows implements forward.Features.Rows.
 func (d *Driver) countRows(ctx context.Context, b forward.Batch) ([]forward.RowCount, error) {
-	return d.lookUp(ctx, d.NewExporter(b), b.Messages)
+	counts, err := d.lookUp(ctx, d.NewExporter(b), b.Messages)
+	if errors.As(err, new(*connectionError)) { // it may have ended while it was idle
+		return d.lookUp(ctx, d.NewExporter(b), b.Messages)
+	}
+	return counts, err
 }
 
 // lookUp returns the count of each message. The error wraps errNoLookUp unless another attempt may succeed.

@@ -189,7 +189,8 @@ func (s *Driver) Features() forward.Features {
 	return forward.Features{
 		Destination: s.Destination(), UseLedger: s.UseLedger, Link: s.link, LargeApart: true, BodyBytes: s.bodyBytes,
 		Probe: s.Probe, Verify: s.Verify, VerifySluice: s.verifySluice, AskTime: s.askTime, Queues: s.Queues, CanDelay: s.CanDelay, Rerouted: s.Rerouted, Tally: s.Tally,
-		Rate: s.rate.Load, Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
+		CheckReplay: s.checkReplay,
+		Rate:        s.rate.Load, Reports: s, RelayReplies: s.RelayReplies, ExpectReplies: s.ExpectReplies,
 		UseAgent: func(a fleet.Agent) { s.agent = a }, Enrolled: s.agent != nil, Denial: s.denial, Downlinks: fetcher{s},
 	}
 }

@@ -42,6 +42,24 @@ func (s *Driver) Tally(ctx context.Context, n forward.Note, topic string, from, 
 	return trimmed, nil
 }
 
+// checkReplay implements forward.Features.CheckReplay. A broker that does not respond, or is not Sluice, passes.
+func (s *Driver) checkReplay(ctx context.Context, topic string) error {
+	route, _ := s.client.RefreshRoute(ctx, topic)
+	if route == nil {
+		return nil
+	}
+	h := protocol.TallyLandedRequest{OpenLandingRequest: s.cursorName(new(forward.Note), topic), Offset: math.MaxInt64}
+	for _, q := range slices.CompactFunc(rebalance.Sorted(route.Write), func(a, b protocol.MessageQueue) bool { return a.BrokerName == b.BrokerName }) {
+		addr, _, _ := route.Broker(q.BrokerName, 0)
+		resp, err := s.conn(addr).call(ctx, topic, protocol.NewRequest(protocol.TallyLanded, &h, nil))
+		var t protocol.LandedTally
+		if err == nil && protocol.Unmarshal(resp.Body, &t) == nil && !t.Stamps {
+			return fmt.Errorf("broker %s is too old to keep a replay from doubling rows; upgrade it first", q.BrokerName)
+		}
+	}
+	return nil
+}
+
 // physicalQueues returns the queues that hold a topic's messages. The route of a static topic has its logical ones.
 func (s *Driver) physicalQueues(ctx context.Context, topic string, route *client.Route) (queues []protocol.MessageQueue, err error) {
 	data, err := s.client.QueryRoute(ctx, route.Topic)
