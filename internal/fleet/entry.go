@@ -37,6 +37,7 @@ type entry struct {
 
 	closed, stopped bool          // Edge.Closed and Edge.CleanStop
 	dueBack         time.Duration // when a closed edge becomes absent
+	lateUntil       time.Duration // until then, a report may have been sent before the close
 	unansweredAt    time.Duration // when it last left a call unanswered; 0 if never
 	elsewhereUntil  time.Duration // until then, the edge counts as in contact with another master
 
@@ -81,6 +82,8 @@ func (e *entry) state(now time.Duration) State {
 		return closedState(e.stopped)
 	case e.isUnanswering():
 		return Disconnected
+	case e.contact.Load() < 0: // only the file knows it, which may lack its stop
+		return Unreported
 	case e.figures != nil && now-e.reportedAt <= e.timeout():
 		return Online
 	}
@@ -106,7 +109,9 @@ func (e *entry) report(now time.Duration, figures *Figures, user string) (lost b
 		e.history.addEvent(now, reasonFor(codeNewLoss).Reason)
 	}
 	e.figures, e.reportedAt, e.user, e.unreachable = figures, now, user, false
-	e.closed, e.stopped, e.elsewhereUntil = false, false, 0
+	if now >= e.lateUntil { // an edge that returns earlier shows that with its new session
+		e.closed, e.stopped, e.elsewhereUntil = false, false, 0
+	}
 	return lost
 }
 

@@ -44,7 +44,10 @@ func (t *Table) KeepSession(session context.Context, k KeepAlive, from Peer) {
 	}
 	t.countSessionLocked(session, k)
 	if e := t.entries[k.Edge]; e != nil && t.sessionCounts[k.Edge] > 0 {
-		e.closed, e.stopped = false, false
+		if e.stopped || e.closed && time.Since(t.opened) >= e.dueBack { // the file may list it as absent
+			t.saver.Changed()
+		}
+		e.closed, e.stopped, e.lateUntil = false, false, 0
 	}
 }
 
@@ -71,6 +74,10 @@ func (t *Table) endSession(session context.Context, id string) {
 	delete(t.sessionCounts, id)
 	if e := t.entries[id]; e != nil {
 		e.closed, e.stopped, e.dueBack = true, stopping, time.Since(t.opened)+reconnectGrace
+		e.lateUntil = e.dueBack
+		if stopping { // after a crash, the edge would otherwise raise an alarm
+			t.saver.Changed()
+		}
 	}
 }
 

@@ -90,10 +90,53 @@ func TestARestartKeepsAbsencesAndWaitsForTheOtherEdges(t *testing.T) {
 		}
 		table = Open(options(dir))
 		time.Sleep(IdleInterval - time.Second)
-		wantStates(t, table, "killed:disconnected returns:online serviced:stopped vanishes:online")
+		wantStates(t, table, "killed:disconnected returns:unreported serviced:stopped vanishes:unreported")
+		if causes := Sum(Triage(table.List())).Causes; len(causes) != 1 || causes[0] != (Cause{codeDisconnected, Warning, 1}) {
+			t.Errorf("causes: %+v", causes)
+		}
 		connect(t, table, "returns")
 		time.Sleep(time.Second)
 		wantStates(t, table, "killed:disconnected returns:online serviced:stopped vanishes:disconnected")
+	})
+}
+
+// A promoted slave has the file that a crash leaves.
+func TestACrashKeepsStopsAndReturns(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		dir := t.TempDir()
+		table := Open(options(dir))
+		var running sync.WaitGroup
+		running.Go(func() { table.Run(t.Context()) })
+		t.Cleanup(running.Wait)
+		stop, stopTooLate := connect(t, table, "shop"), connect(t, table, "unsaved")
+		time.Sleep(time.Minute)
+		stop(true)
+		time.Sleep(saveDelay + time.Second)
+		stopTooLate(true)
+		restarted := Open(options(dir))
+		wantStates(t, restarted, "shop:unreported unsaved:unreported")
+		time.Sleep(reconnectGrace)
+		wantStates(t, restarted, "shop:stopped unsaved:unreported")
+		if got := states(Merge(restarted.List(), table.List())); got != "shop:stopped unsaved:stopped" {
+			t.Errorf("with a broker group that has kept running: %s", got)
+		}
+		connect(t, table, "shop")
+		time.Sleep(saveDelay + time.Second)
+		restarted = Open(options(dir))
+		time.Sleep(reconnectGrace)
+		wantStates(t, restarted, "shop:unreported unsaved:stopped")
+	})
+}
+
+func TestAReportThatTheCloseHasOvertakenRevivesNoEdge(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		table, report := Open(options(t.TempDir())), Report{Edge: "shop", Figures: Figures{Interval: IdleInterval}}
+		connect(t, table, "shop")(true)
+		mustReport(t, table, report, site)
+		time.Sleep(reconnectGrace)
+		wantStates(t, table, "shop:stopped")
+		mustReport(t, table, report, site)
+		wantStates(t, table, "shop:online")
 	})
 }
 

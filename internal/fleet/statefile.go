@@ -22,7 +22,7 @@ const (
 )
 
 // savedTable is the content of the state file. The file is replaced as a whole, so a power cut leaves the old
-// or the new list. The old one lacks the edges that were first seen in the last saveDelay.
+// or the new list. The old one lacks the edges that were first seen, have stopped or have returned in the last saveDelay.
 type savedTable struct {
 	SavedAt time.Time `json:"saved_at"`
 	Edges   []Edge    `json:"edges"`
@@ -46,7 +46,7 @@ func (t *Table) load(data []byte) error {
 		e := &entry{figures: edge.Figures, reportedAt: before(edge.ReportAge), user: edge.User, liveAtSave: edge.isLive()}
 		e.awaited, e.branches = edge.Awaited, saved.Branches[edge.ID]
 		e.closed, e.stopped = edge.Closed || edge.State == Online, edge.CleanStop
-		if !edge.State.IsAbsent() { // after an outage of its broker, an edge retries about as often as it reports
+		if !edge.State.IsAbsent() && !e.stopped { // after an outage of its broker, an edge retries about as often as it reports
 			e.dueBack = max(e.timeout()/missedReports, IdleInterval)
 		}
 		e.hasLost, e.lostAt = edge.LossAge > 0, before(edge.LossAge)
@@ -61,7 +61,7 @@ func (t *Table) load(data []byte) error {
 		if edge.User != "" {
 			t.signed = append(t.signed, edge)
 		}
-		e.contact.Store(int64(before(edge.Silent)))
+		e.contact.Store(int64(min(before(edge.Silent), -1)))
 		t.entries[edge.ID], t.savedLive = e, t.savedLive || e.liveAtSave
 	}
 	for _, a := range saved.Applicants {
