@@ -11,8 +11,19 @@ import (
 	"github.com/sluicemq/sluice/protocol"
 )
 
-// A Cursor is a DedupCursor receiver's final statement of what it has stored of a source.
-type Cursor = protocol.OpenLandingResponse
+// A Cursor is a DedupCursor receiver's final statement of what it has stored of a source. Its fields are as in
+// protocol.OpenLandingResponse.
+type Cursor struct {
+	Store, Cursor                   string
+	Ticket, Next, Fingerprint, Boot int64
+	// ParentNext is Next of the cursor that Note.Parent names, or 0 if the driver has not read that.
+	ParentNext int64
+}
+
+// CursorOf returns the cursor that a Sluice receiver has stated.
+func CursorOf(r protocol.OpenLandingResponse) Cursor {
+	return Cursor{Store: r.Store, Cursor: r.Cursor, Ticket: r.Ticket, Next: r.Next, Fingerprint: r.Fingerprint, Boot: r.Boot}
+}
 
 // Owns reports whether c is the cursor at the site.
 func (s *Site) Owns(c *Cursor) bool { return s.Store == c.Store && s.Cursor == c.Cursor }
@@ -123,8 +134,8 @@ func (s *State) checkLoss(c *Cursor) bool {
 		}
 	}
 	if c.Next == 0 && s.Renewed && s.Source.Spooled() && s.Site.First <= s.First {
-		// The broker's state is older than this epoch, so earlier ones may have lost messages too.
-		s.ledger.Report(s.Source, 0, s.First, CauseUpstreamLost)
+		// The broker's state is older than this epoch, so of earlier ones it has only what their last cursor proves.
+		s.ledger.Report(s.Source, c.ParentNext, s.First, CauseUpstreamLost)
 	}
 	s.Site.Store, s.Landed = c.Store, c.Next
 	s.lose(from)

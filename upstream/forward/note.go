@@ -18,6 +18,8 @@ type Note struct {
 	Alias   string `json:"alias,omitempty"`   // former name of the upstream, by which brokers know the source
 	First   int64  `json:"first"`             // first offset sent in this epoch
 	Sent    int64  `json:"sent"`              // no message from here on has been sent
+	// Parent is the source's name in the epoch that has sent the messages just before First, if that is known.
+	Parent string `json:"parent,omitempty"`
 	// LateTo, unless it is 0, is an earlier Sent. The receiver lacked those messages, but they may still be in the network.
 	LateTo int64 `json:"late_to,omitempty"`
 

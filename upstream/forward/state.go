@@ -191,8 +191,12 @@ func (s *State) renew(first int64, cause Cause) {
 	} else {
 		s.ledger.Report(s.Source, first, max(s.Acked, s.Sent), cause)
 	}
+	if s.First < first {
+		s.Parent = s.ledger.SourceName(&s.Note)
+	}
 	s.Note = Note{
-		Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Target: s.Target, Keyed: s.Keyed, Proven: s.Proven, ForkedAt: s.ForkedAt,
+		Source: s.Source, Epoch: NewEpoch(), Renewed: true, First: first, Parent: s.Parent,
+		Target: s.Target, Keyed: s.Keyed, Proven: s.Proven, ForkedAt: s.ForkedAt,
 	}
 	s.inherited, s.reportedTo, s.since, s.Ticket = 0, 0, Stamp{}, 0
 }

@@ -56,7 +56,7 @@ func (d *Driver) openCursor(ctx context.Context, source string) (forward.Cursor,
 		if err == nil && d.input.boot.Swap(c.Boot) != c.Boot {
 			d.AuditNow()
 		}
-		return c, err
+		return forward.CursorOf(c), err
 	case r.ok() && !httpapi.IsHTML(r.header), r.status == http.StatusMethodNotAllowed, r.status == http.StatusNotImplemented:
 		if d.input.plainUntil.IsZero() {
 			d.o.Logger.Warn("the HTTP input keeps no cursors; delivering at least once until it is upgraded, or its proxy passes OPTIONS")

@@ -145,7 +145,7 @@ func (d *Driver) findCursor(ctx context.Context, q *forward.CursorQuery) (read f
 	source := q.Ledger.SourceName(q.Note)
 	store, next := d.positions.get(source)
 	if (q.Unchecked || next < q.Landed) && q.Site.Continues(d.site.Cluster, siteName, &forward.Cursor{Store: store, Cursor: d.cursorName(source)}) {
-		read = func() (forward.Cursor, error) { return d.open(ctx, source) }
+		read = func() (forward.Cursor, error) { return d.open(ctx, source, q.Note.Parent) }
 	}
 	return read, nil
 }

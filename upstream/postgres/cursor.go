@@ -22,6 +22,7 @@ type cursorTable struct {
 	addIdentity, identify      string
 	open, advance, evict, list string // $1 is the edge, and $2 the source
 	read, guard                string // likewise, for the cursor of a peer
+	next                       string // likewise, for the cursor of an earlier epoch
 	findFormer                 string // $1 is the edge, and $2 its prefix
 }
 
@@ -44,6 +45,7 @@ func newCursorTable(schema string) *cursorTable {
 			`SELECT CASE count(*) WHEN 1 THEN '1' ELSE '` + fencedText + `' END::int FROM moved`,
 		read:       `UPDATE ` + name + ` SET ticket=ticket#$3 WHERE edge=$1 AND source=$2 RETURNING next, fingerprint`,
 		guard:      `SELECT CASE WHEN next>$3 THEN '` + fencedText + `' END::int FROM (SELECT next FROM ` + name + ` WHERE edge=$1 AND source=$2 FOR UPDATE) peer`,
+		next:       `SELECT next FROM ` + name + ` WHERE edge=$1 AND source=$2`,
 		findFormer: `SELECT 1 FROM ` + name + ` WHERE edge<>$1 AND length(edge)=length($1) AND strpos(edge,$2)=1 AND next>0 LIMIT 1`,
 		// A server notices only after hours that the link has failed in the middle of a request. No timeout covers that,
 		// and a login finds only the sessions of its own upstream that have a mark.
@@ -68,22 +70,29 @@ func storeOf(identity [][]string) string {
 func (d *Driver) cursorName(source string) string { return d.Ledger().Edge() + "/" + source }
 
 // open fences the earlier requests of a source and returns its cursor, unless this process is a deposed master.
-func (d *Driver) open(ctx context.Context, source string) (forward.Cursor, error) {
+// parent is forward.Note.Parent.
+func (d *Driver) open(ctx context.Context, source, parent string) (forward.Cursor, error) {
 	// A counter would repeat after a restore.
 	c, edge := forward.Cursor{Cursor: d.cursorName(source), Ticket: 1 + rand.Int64N(math.MaxInt64)}, d.Ledger().Edge()
-	var identity, row [][]string
-	err := d.withTable(ctx, &d.cursors.ownTable, func() error {
-		return d.lockCursor(ctx, source,
-			command{sql: d.cursors.addIdentity, parameters: text("", "", decimal(c.Ticket))},
-			command{sql: d.cursors.identify, rows: &identity},
-			command{sql: d.cursors.open, parameters: text(edge, source, decimal(c.Ticket)), rows: &row})
-	})
+	var identity, row, parentRow [][]string
+	commands := []command{
+		{sql: d.cursors.addIdentity, parameters: text("", "", decimal(c.Ticket))},
+		{sql: d.cursors.identify, rows: &identity},
+		{sql: d.cursors.open, parameters: text(edge, source, decimal(c.Ticket)), rows: &row},
+	}
+	if parent != "" {
+		commands = append(commands, command{sql: d.cursors.next, parameters: text(edge, parent), rows: &parentRow})
+	}
+	err := d.withTable(ctx, &d.cursors.ownTable, func() error { return d.lockCursor(ctx, source, commands...) })
 	if _, responded := errors.AsType[*serverError](err); responded {
 		return c, fmt.Errorf("cannot open a cursor in the table %s: %w", pgtarget.CursorTable, err)
 	} else if err != nil {
 		return c, err
 	}
 	if c.Store = storeOf(identity); c.Store == "" || len(row) != 1 || !scan(row[0], &c.Next, &c.Fingerprint, &c.Boot) || c.Next < 0 {
+		return c, errUnexpected
+	}
+	if len(parentRow) > 0 && (!scan(parentRow[0], &c.ParentNext) || c.ParentNext < 0) {
 		return c, errUnexpected
 	}
 	boot := d.positions.boot.Swap(c.Boot)

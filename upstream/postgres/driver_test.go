@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -149,6 +150,53 @@ func TestTableThatDisappearsIsLeftToARestore(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDatabaseFromBeforeAnEpochHasLostOnlyWhatItLacks(t *testing.T) {
+	for name, idle := range map[string]bool{"idle": true, "sending": false} {
+		for _, dumped := range []int{0, 6, 10, 15} {
+			t.Run(fmt.Sprint(name, dumped), func(t *testing.T) {
+				fixture.Bubble(t, func(t *testing.T) {
+					network := memnet.New()
+					s := pgtest.Start(t, network)
+					d := start(t, new(forwardtest.NoteStore), Options{URL: s.URL(), Table: "readings", Network: network})
+					if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(1, readings(0, 1))); err != nil { // creates the tables
+						t.Fatal(err)
+					}
+					forwardtest.SendAll(t, d, readings(0, dumped))
+					restore := s.Dump()
+					forwardtest.SendAll(t, d, readings(dumped, 20))
+					// The spool goes back to offset 10 twice, and each time gets other messages.
+					forwardtest.SendAll(t, d, stamped(readings(10, 30), 1))
+					forwardtest.SendAll(t, d, stamped(readings(10, 40), 2))
+					restore(s)
+					if idle {
+						time.Sleep(2 * inspectionInterval)
+					} else if _, err := forwardtest.Send(t.Context(), d, forwardtest.Orders(0, readings(40, 41))); !errors.Is(err, forward.ErrRestart) {
+						t.Fatalf("got %v, want a loss", err)
+					}
+					d.Ledger().Resend(forwardtest.Orders(0, nil).Source, 10)
+					var got []string
+					for _, r := range d.Stats().Ranges {
+						got = append(got, fmt.Sprint(r.From, r.To, r.Unresolved))
+					}
+					want := []string{"10 40 false"}
+					if dumped < 10 {
+						want = slices.Insert(want, 0, fmt.Sprint(dumped, 10, true))
+					}
+					requireEqual(t, got, want...)
+				})
+			})
+		}
+	}
+}
+
+// stamped gives messages the born time of another history of their queue.
+func stamped(ms []message.Message, born int64) []message.Message {
+	for i := range ms {
+		ms[i].BornTimestamp = born
+	}
+	return ms
 }
 
 func TestDeposedMasterSendsNothing(t *testing.T) {

@@ -40,7 +40,7 @@ func (p *publisher) Connect(ms []message.Message) (forward.Caps, error) {
 	}
 	t.State.FindsCopies = true
 	if t.State.Ticket == 0 {
-		cursor, err := p.d.open(p.ctx, t.SourceName())
+		cursor, err := p.d.open(p.ctx, t.SourceName(), t.State.Parent)
 		if err == nil {
 			cursor, err = p.followPeers(cursor, ms[0].QueueOffset)
 		}

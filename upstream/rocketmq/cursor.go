@@ -35,13 +35,15 @@ func (c *brokerConn) requestCursor(ctx context.Context, n *forward.Note, topic, 
 	if former != "" {
 		req.AddField(protocol.FieldFormerCursor, former)
 	}
+	var header protocol.OpenLandingResponse
 	resp, err := c.call(ctx, topic, req)
 	if err == nil {
-		err = resp.DecodeHeader(&cursor.Cursor)
+		err = resp.DecodeHeader(&header)
 	}
 	if err == nil {
+		cursor.Cursor = forward.CursorOf(header)
 		c.unsupportedAt.Store(nil)
-		c.maxBody.Store(cursor.MaxBody)
+		c.maxBody.Store(header.MaxBody)
 		_, derives := resp.Fields.Get(protocol.FieldDerives)
 		c.derives.Store(derives)
 		if name, stated := resp.Fields.Get("bname"); stated {

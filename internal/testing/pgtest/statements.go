@@ -163,6 +163,11 @@ func (c *session) executeOnCursors(is func(prefix string) bool, p []string) (res
 	switch holder := s.locks[key]; {
 	case is("SELECT 1 FROM"): // no test gives a core another id
 		return nil, nil
+	case is("SELECT next FROM"):
+		if row, exists := s.cursors[key]; exists {
+			return result{}.with(row.next), nil
+		}
+		return nil, nil
 	case is("SELECT source, next"):
 		return s.list(p[0], integer(p[1])), nil
 	case is("SELECT pg_terminate_backend") && holder != nil && !holder.executing:
