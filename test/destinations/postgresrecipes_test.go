@@ -31,6 +31,18 @@ func TestPostgresRecentRows(t *testing.T) {
 	}
 }
 
+func TestPostgresFreshness(t *testing.T) {
+	t.Parallel()
+	r, db := newRecipe(t), postgres.Start(t)
+	db.SQL(`CREATE USER plant7;` + r.sql("tables.sql") + `INSERT INTO readings (time, origin, topic, id)
+		SELECT now() - shop * interval '1 day' - n * interval '1 s', 'shop-' || shop, '', '' FROM generate_series(1, 3) shop, generate_series(0, 9999) n`)
+	query := strings.TrimSuffix(strings.TrimSpace(r.sql("freshness.sql")), ";")
+	requireRows(t, db, `SELECT origin, date_trunc('hour', age) FROM (`+query+`) q`, "shop-3|3 days", "shop-2|2 days", "shop-1|1 day")
+	if plan := strings.Join(db.SQL(`ANALYZE; EXPLAIN `+query), "\n"); strings.Count(plan, "Index Only Scan Backward") != 2 {
+		t.Error(plan)
+	}
+}
+
 func TestPostgresLatestValues(t *testing.T) {
 	t.Parallel()
 	r, db := newRecipe(t), postgres.Start(t)
