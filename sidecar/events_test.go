@@ -123,7 +123,7 @@ func testEventsCarryAttributesAndPlainBodies(t *testing.T) {
 	s.post("/v1/topics/orders/messages?id=I&key=K&tag=T&ordering_key=O&property.Site=7", "", "\xff\n")
 	e := s.events("?from=first", "")
 	got := e.next()
-	want := web.Event{ID: "I", Key: "K", Tag: "T", OrderingKey: "O", Stored: got.Stored, Properties: map[string]string{"Site": "7"}, BodyBase64: []byte("\xff\n")}
+	want := web.Event{ID: "I", Key: "K", Tag: "T", OrderingKey: "O", Time: got.Time, Stored: got.Stored, Properties: map[string]string{"Site": "7"}, BodyBase64: []byte("\xff\n")}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}

@@ -18,6 +18,7 @@ type Event struct {
 	Broker      string            `json:"broker,omitempty"` // at a core, the broker group of the queue
 	Queue       int32             `json:"queue"`
 	Offset      int64             `json:"offset"`
+	Time        int64             `json:"time"`   // when it was born at its site, in ms since 1970
 	Stored      int64             `json:"stored"` // ms since 1970
 	Key         string            `json:"key,omitempty"`
 	Tag         string            `json:"tag,omitempty"`
@@ -35,7 +36,10 @@ type Event struct {
 
 // eventOf returns the event of m without its body.
 func eventOf(m *message.Message) *Event {
-	e := &Event{Origin: string(origin.Of(m.Properties)), Queue: m.QueueID, Offset: m.QueueOffset, Stored: m.StoreTimestamp, Properties: map[string]string{}}
+	e := &Event{
+		Origin: string(origin.Of(m.Properties)), Queue: m.QueueID, Offset: m.QueueOffset, Time: m.Time(), Stored: m.StoreTimestamp,
+		Properties: map[string]string{},
+	}
 	message.EachProperty(m.Properties, func(name, value []byte) bool {
 		switch string(name) {
 		case message.PropertyUniqueKey:

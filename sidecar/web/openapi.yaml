@@ -200,6 +200,7 @@ paths:
                   edge: {type: string}
                   commands: {type: array, items: {$ref: "#/components/schemas/Command"}}
                   deleted: {type: integer, description: Further commands that the core has deleted before the edge fetched them.}
+                  truncated: {type: boolean, description: "The core has earlier commands for the edge than `count`, or has not searched all that it has."}
                   obstacle: {type: string, description: Why the edge would not fetch a new command.}
                   unconfirmed: {type: boolean, description: It is not known yet whether the edge has a downlink.}
                   warning: {type: string, description: A broker group did not respond.}
@@ -404,14 +405,15 @@ components:
         repeated: {type: boolean, description: "Nothing was stored, because the same file still waits in the spool."}
     Message:
       type: object
-      required: [id, queue, offset, stored]
+      required: [id, queue, offset, time, stored]
       properties:
         id: {type: string, description: The same in every delivery.}
         origin: {type: string, description: The edge at which a forwarded message entered.}
         broker: {type: string, description: "At a core, the broker group of the queue."}
         queue: {type: integer}
         offset: {type: integer, format: int64}
-        stored: {type: integer, format: int64, description: Milliseconds since 1970.}
+        time: {type: integer, format: int64, description: "When it was produced at its site, in milliseconds since 1970. The same in every delivery."}
+        stored: {type: integer, format: int64, description: "When this server stored this copy, in milliseconds since 1970."}
         key: {type: string}
         tag: {type: string}
         ordering_key: {type: string}

@@ -85,6 +85,28 @@ func TestEachMessageIsAcknowledgedOrReturnedByItself(t *testing.T) {
 	})
 }
 
+func TestEachDeliveryHasTheTimeOfTheSend(t *testing.T) {
+	onCoreAndEdge(t, func(t *testing.T, w, _ worker) {
+		w.post(w.host+messages+"?delay=10s", "door").want(http.StatusOK)
+		sent := time.Now()
+		check := func(e web.Event) {
+			t.Helper()
+			if age := sent.Sub(time.UnixMilli(e.Time)); age < 0 || age > time.Second || e.Stored < e.Time+9000 {
+				t.Errorf("sent at %d: %+v", sent.UnixMilli(), e)
+			}
+		}
+		check(w.receive("invisible=1s", "door")[0]) // and forgotten
+		for range 16 {
+			e := w.receive("", "door")[0]
+			check(e)
+			w.do("return", e, "delay=1s").want(http.StatusNoContent)
+		}
+		w.receive("")
+		check(w.open(w.host + "/v1/topics/t/events?from=first").want("door").events[0])
+		check(w.open(w.host + "/v1/topics/%25DLQ%25g/events?from=first").want("door").events[0])
+	})
+}
+
 func TestWaitingReceiveGetsALargeMessageAtOnce(t *testing.T) {
 	onCoreAndEdge(t, func(t *testing.T, one, other worker) {
 		body, began := strings.Repeat("é\u0085", 1<<14), time.Now()
