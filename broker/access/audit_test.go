@@ -102,7 +102,11 @@ func TestAuditLogDropsItsOldestEntries(t *testing.T) {
 		for i := count - 2; i < count; i++ { // a snapshot, and a line of the journal
 			c.Record(fleet.AuditEntry{Object: strconv.Itoa(i), Detail: strings.Repeat("x", maxAuditBytes)})
 		}
-		entries := auditEntries(t, openControl(t, dir, Options{}))
+		c = openControl(t, dir, Options{})
+		if !c.audit.Load().text().Truncated {
+			t.Error("the log does not say that it has dropped entries")
+		}
+		entries := auditEntries(t, c)
 		first, last := strconv.Itoa(count-len(entries)), strconv.Itoa(count-1)
 		if len(entries) < 4000 || len(entries) > maxAuditBytes/1000 || entries[0].Object != first || entries[len(entries)-1].Object != last {
 			t.Errorf("%d entries are left, from %s on", len(entries), entries[0].Object)

@@ -35,12 +35,15 @@ type auditLog struct {
 	mu      sync.Mutex        // never held across a save
 	entries []json.RawMessage // oldest first; elements never change
 	bytes   int               // of entries
+	dropped bool              // the log has had older entries
 	unsaved int               // how many entries have been added since the last save; some may have been dropped
 }
 
 // auditText is the content of auditFile, and of each line of its journal.
 type auditText struct {
 	Entries []json.RawMessage `json:"entries"`
+	// Truncated means that older entries have been dropped. Lines of the journal leave it out.
+	Truncated bool `json:"truncated,omitempty"`
 }
 
 func openAuditLog(fsys segment.FS, dir string, log *slog.Logger) (*auditLog, error) {
@@ -53,6 +56,7 @@ func openAuditLog(fsys segment.FS, dir string, log *slog.Logger) (*auditLog, err
 		if err := json.Unmarshal(data, &text); err != nil {
 			return err
 		}
+		l.dropped = l.dropped || text.Truncated
 		l.appendLocked(text.Entries...)
 		return nil
 	}
@@ -68,7 +72,7 @@ func (l *auditLog) appendLocked(entries ...json.RawMessage) {
 		l.entries, l.bytes = append(l.entries, entry), l.bytes+len(entry)
 	}
 	for l.bytes > maxAuditBytes {
-		l.entries, l.bytes = l.entries[1:], l.bytes-len(l.entries[0])
+		l.entries, l.bytes, l.dropped = l.entries[1:], l.bytes-len(l.entries[0]), true
 	}
 }
 
@@ -90,17 +94,17 @@ func (l *auditLog) add(e fleet.AuditEntry) {
 func (l *auditLog) text() auditText {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return auditText{slices.Clip(l.entries)}
+	return auditText{slices.Clip(l.entries), l.dropped}
 }
 
 // save makes the unsaved entries durable. Only the saver calls it.
 func (l *auditLog) save() error {
 	l.mu.Lock()
 	l.saver.Include()
-	all, count := slices.Clip(l.entries), l.unsaved
+	all, count := auditText{slices.Clip(l.entries), l.dropped}, l.unsaved
 	l.mu.Unlock()
-	change := auditText{all[max(len(all)-count, 0):]}
-	if err := l.file.Save(statefiles.JSON(change), func() statefiles.Text { return statefiles.JSON(auditText{all}) }); err != nil {
+	change := auditText{Entries: all.Entries[max(len(all.Entries)-count, 0):]}
+	if err := l.file.Save(statefiles.JSON(change), func() statefiles.Text { return statefiles.JSON(all) }); err != nil {
 		return err
 	}
 	l.mu.Lock()

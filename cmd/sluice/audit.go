@@ -35,10 +35,14 @@ is listed for each. If a server fails, the entries of the others are printed and
 
 func renderAudit(w io.Writer, entries []clusteradmin.AuditEntry) error {
 	rows := [][]any{{"TIME", "SERVER", "USER", "FROM", "ACTION", "OBJECT", "DETAIL"}}
+	var notes [][]any
 	for _, e := range entries {
+		if e.Truncated {
+			notes = append(notes, []any{"truncated: " + e.Server + " has dropped its entries from before " + e.Time.Format(time.RFC3339)})
+		}
 		rows = append(rows, []any{
 			e.Time.Format(time.RFC3339), e.Server, cmp.Or(e.User, "-"), cmp.Or(e.From, "-"), e.Action, e.Object, cmp.Or(e.Detail, "-"),
 		})
 	}
-	return table(w, rows)
+	return table(w, append(rows, notes...))
 }

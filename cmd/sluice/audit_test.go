@@ -14,6 +14,14 @@ import (
 	"github.com/sluicemq/sluice/test/harness"
 )
 
+func TestAuditSaysThatALogIsTruncated(t *testing.T) {
+	var out strings.Builder
+	fixture.Must(t, renderAudit(&out, []clusteradmin.AuditEntry{{Server: "a"}, {Server: "b", Truncated: true}}))
+	if text := out.String(); strings.Count(text, "truncated") != 1 || !strings.Contains(text, "truncated: b has dropped") {
+		t.Error(text)
+	}
+}
+
 func TestAuditListsEachChangeOnce(t *testing.T) {
 	fixture.Slow(t)
 	core, overlay := filepath.Join(t.TempDir(), "core.yaml"), filepath.Join(t.TempDir(), "overlay.yaml")

@@ -70,7 +70,7 @@ func newEdgeList(s streams) *cobra.Command {
 		Short: "List edges, those that need attention first",
 		Long: `List the edges that the master brokers know, the most urgent problem first. PATTERN selects ids; * matches any characters.
 
-An edge is online while its reports arrive, and unreported when it is in contact without a recent report. 20 s after
+An edge is online while its reports arrive, and unreported while a broker has no recent one or has just restarted. 20 s after
 its connection has closed, it is stopped if it was shut down cleanly, and otherwise disconnected; so is one that leaves
 a call unanswered. Any edge is quiet when nothing has arrived for three report intervals. The figures are those of its last report.
 CONFIG is the version of its overlay from 'sluice edge apply', or why it can have none.
@@ -93,6 +93,9 @@ If a broker fails, the edges of the others are printed and the exit code is 1.`,
 			listed, succeeded, err := listEdges(ctx, c, brokers)
 			if succeeded == 0 {
 				return err
+			}
+			if len(listed) >= fleet.MaxEdges {
+				_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "truncated: a broker lists at most %d edges, so some may be missing; remove old ones with 'sluice edge forget'\n", fleet.MaxEdges)
 			}
 			if len(args) > 0 && args[0] != "*" && !slices.ContainsFunc(listed, matchingID(args[0])) {
 				return errors.Join(fmt.Errorf("no edge matches %q", args[0]), err)

@@ -111,6 +111,9 @@ func printCommands(w io.Writer, list outcome.List) error {
 		rows = [][]any{{"no commands"}}
 	}
 	err := errors.Join(table(w, rows), furtherTable(w, notes))
+	if list.Truncated {
+		err = errors.Join(err, printLine(w, "truncated: the core may have earlier commands for the edge; it lists at most --count, from the newest part of the topic"))
+	}
 	if list.Deleted > 0 {
 		err = errors.Join(err, printLine(w, "missed: the core has deleted %d more before the edge fetched them", list.Deleted))
 	}

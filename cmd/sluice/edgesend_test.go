@@ -35,4 +35,5 @@ func TestEdgeSendUsesOneQueueAndSucceedsOnlyForWhatHappened(t *testing.T) {
 	send(exitOK, `"offset": 3`, "all", "fourth", "--wait", "stored", "--json")
 	send(exitFailure, "can still be consumed", "shop-1", "fifth", "--wait", "consumed", "--timeout", "50ms")
 	call(t, nil, "edge", "commands", "shop-1", "-c", core).want(t, exitOK, "stored second", "expired third")
+	call(t, nil, "edge", "commands", "shop-1", "--count", "1", "-c", core).want(t, exitOK, "fifth", "truncated:")
 }

@@ -84,6 +84,9 @@ func printGaps(out io.Writer, report ledger.Gaps) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", number, g.Time.Format(time.RFC3339), printable(g.Stream), printable(queue), offsets,
 			givenUp(g.Count, g.Arrived), countOrUnknown(g.Bytes), printable(string(g.Cause)), printable(reader), storedPeriod(&g))
 	}
+	if report.Truncated {
+		fmt.Fprintln(w, "truncated: older records count in the totals, and are in the topic", ledger.GapTopic)
+	}
 	fmt.Fprintln(w, "\nIN ALL\tCAUSE\tMESSAGES\tBYTES")
 	for _, stream := range slices.Sorted(maps.Keys(report.Lost)) {
 		for _, cause := range slices.Sorted(maps.Keys(report.Lost[stream])) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sluicemq/sluice/broker/query"
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/admin"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -77,10 +79,22 @@ The broker assigns the offset ID; it has 32 hexadecimal digits (56 for IPv6).`,
 			q.Key = *key
 		}
 		return r.with(cmd, func(ctx context.Context, c *client.Client) error {
-			return show(admin.Query(ctx, c, q))
+			found, err := admin.Query(ctx, c, q)
+			if limit := queryLimit(q); len(found) >= limit {
+				_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "truncated: a broker returns only its newest %d matches, so there may be older ones\n", limit)
+			}
+			return show(found, err)
 		})
 	}
 	return cmd
+}
+
+// queryLimit returns the most messages that a broker returns for a query.
+func queryLimit(q admin.KeyQuery) int {
+	if q.Kind == admin.UniqueKey {
+		return 32 // whatever the query asks for
+	}
+	return min(int(q.Max), query.MaxFound)
 }
 
 // routeTo returns the advertised address of the broker in a message id, whose certificate may list only its name.

@@ -165,3 +165,17 @@ func TestCompletion(t *testing.T) {
 		call(t, nil, "completion", shell).want(t, exitOK, "__complete")
 	}
 }
+
+func TestQuerySaysThatItIsTruncated(t *testing.T) {
+	fixture.Slow(t)
+	t.Parallel()
+	s := startSidecar(t, "sidecar.store.index=true")
+	for range 3 {
+		s.line("send orders x --tag paid").want(t, exitOK)
+	}
+	for count, truncated := range map[string]bool{"2": true, "4": false} {
+		if r := s.line("query --topic orders --tag paid --count " + count); strings.Contains(r.err, "truncated") != truncated {
+			t.Errorf("--count %s: %+v", count, r)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sluicemq/sluice/internal/testing/apitest"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
@@ -81,6 +82,38 @@ func withOffice(t *testing.T, test func(s *commandedShop, office, valve applicat
 		s.enroll(deaf)
 		s.user("office", "Topic:commands")
 		test(s, newApplication(t, s.newHost(), "https://office:office-password@10.0.0.1:9890"), newApplication(t, s.newHost(), "http://"+s.inputs+":9801"))
+	})
+}
+
+func TestListOfCommandsSaysThatItIsTruncated(t *testing.T) {
+	withOffice(t, func(s *commandedShop, office, _ application) {
+		s.shop.Stop()
+		office.call("POST", "/v1/edges/a/commands", "open", http.StatusOK)
+		for range 11 {
+			office.call("POST", "/v1/topics/commands/messages?split=lines&tag=elsewhere", strings.Repeat("x\n", 10_000), http.StatusOK)
+		}
+		if list := office.call("GET", "/v1/edges/a/commands?count=1", "", http.StatusOK, `"state":"waiting"`); strings.Contains(list, "truncated") {
+			s.t.Error(list)
+		}
+		office.call("POST", "/v1/edges/a/commands", "close", http.StatusOK)
+		office.call("GET", "/v1/edges/a/commands?count=1", "", http.StatusOK, `"body":"close"`, `"truncated":true`)
+	})
+}
+
+func TestWorkersGetTheTimeOfTheSender(t *testing.T) {
+	withOffice(t, func(s *commandedShop, office, valve application) {
+		s.user("worker", "Topic:readings", "Group:g")
+		worker, sent := newApplication(s.t, s.newHost(), "https://worker:worker-password@10.0.0.1:9890"), time.Now().UnixMilli()
+		office.call("POST", "/v1/topics/commands/messages?tag=a&delay=1m", "open", http.StatusOK)
+		valve.call("POST", "/v1/topics/readings/messages?delay=1m", "door", http.StatusOK)
+		time.Sleep(2 * time.Minute)
+		for path, receiver := range map[string]application{"readings/groups/g": worker, "commands/groups/valve": valve} {
+			var got struct{ Messages []web.Event }
+			fixture.Must(s.t, json.Unmarshal([]byte(receiver.call("POST", "/v1/topics/"+path+"/receive", "", http.StatusOK)), &got))
+			if m := got.Messages; len(m) != 1 || m[0].Time < sent || m[0].Time > sent+1000 || m[0].Stored < sent+60_000 {
+				s.t.Errorf("%s, sent at %d: %+v", path, sent, m)
+			}
+		}
 	})
 }
 

@@ -213,3 +213,12 @@ func TestSupersededMessagesDisplaceNoLoss(t *testing.T) {
 		t.Errorf("kept %+v", b.Gaps)
 	}
 }
+
+func TestReportSaysThatItLacksRecords(t *testing.T) {
+	b := book{Numbered: 3, Published: 2, Gaps: []Gap{{Number: 1}, {Number: 2}, {Number: 3}, {}}}
+	for _, keep := range []int{2, 1} {
+		if b.forget(keep); b.report().Truncated != (keep < 2) {
+			t.Errorf("with %d of 2 published records: %+v", keep, b.report())
+		}
+	}
+}

@@ -80,10 +80,11 @@ func (l *ledger) flush() error {
 
 // Gaps is what the ledger says.
 type Gaps struct {
-	Gaps      []Gap                     `json:"gaps"`      // the newest, oldest first
-	Published int64                     `json:"published"` // up to this Number they are in GapTopic
-	Lost      map[string]map[Cause]Loss `json:"lost"`      // all, by stream
-	Streams   []string                  `json:"streams"`   // the names of all, also of those that are no longer configured
+	Gaps      []Gap                     `json:"gaps"`                // the newest, oldest first
+	Published int64                     `json:"published"`           // up to this Number they are in GapTopic
+	Lost      map[string]map[Cause]Loss `json:"lost"`                // all, by stream
+	Streams   []string                  `json:"streams"`             // the names of all, also of those that are no longer configured
+	Truncated bool                      `json:"truncated,omitempty"` // older records are only in GapTopic
 }
 
 func (b *book) report() Gaps {
@@ -92,7 +93,8 @@ func (b *book) report() Gaps {
 		names = append(names, p.Name)
 	}
 	slices.Sort(names)
-	return Gaps{append([]Gap{}, b.Gaps...), b.Published, cloneTables(b.Lost), slices.Compact(names)}
+	truncated := int64(len(b.Gaps)-len(b.waiting())) < b.Published
+	return Gaps{append([]Gap{}, b.Gaps...), b.Published, cloneTables(b.Lost), slices.Compact(names), truncated}
 }
 
 // Gaps returns what the ledger says now.

@@ -9,6 +9,9 @@ import (
 
 	"github.com/sluicemq/sluice/broker/missed"
 	"github.com/sluicemq/sluice/internal/fleet"
+	"github.com/sluicemq/sluice/internal/fleet/outcome"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/spool"
 )
 
 // A receiver is an edge that has joined or is listed.
@@ -64,6 +67,26 @@ func accepts(d missed.Reader, tag string) bool {
 
 func (r *receiver) accepts(tag string) bool {
 	return slices.ContainsFunc(r.downlinks, func(d missed.Reader) bool { return accepts(d, tag) })
+}
+
+// A tagFilter selects messages by the hashes of their tags.
+type tagFilter []int64
+
+func (f tagFilter) MatchTags(code int64) bool { return slices.Contains(f, code) }
+func (tagFilter) MatchProperties([]byte) bool { return true }
+
+// filter selects the commands that may be for the edge. It is nil if those with any tag may be.
+func (r *receiver) filter() spool.Filter {
+	f := tagFilter{message.TagHash([]byte(r.id)), message.TagHash([]byte(outcome.All))}
+	for _, d := range r.downlinks {
+		if d.Tags == "*" {
+			return nil
+		}
+		for tag := range strings.SplitSeq(d.Tags, "||") {
+			f = append(f, message.TagHash([]byte(strings.TrimSpace(tag))))
+		}
+	}
+	return f
 }
 
 // unconfirmed reports whether the edge has neither subscribed nor reported.

@@ -65,8 +65,8 @@ func (s *Service) List(ctx context.Context, q outcome.Query, withBodies bool) (l
 		list := outcome.List{Edge: r.id, Obstacle: s.obstacle(r, tag), Unconfirmed: r.unconfirmed(), Deleted: r.deleted}
 		if at, sent := q.Sent[r.id]; sent && at.Broker == s.Broker {
 			list.Commands, err = s.lookUp(r, tag, at)
-		} else if q.Edges == r.id {
-			list.Commands, err = s.recent(r, min(max(q.Recent, 0), outcome.MaxListed), withBodies)
+		} else if q.Edges == r.id && q.Recent > 0 {
+			list.Commands, list.Truncated, err = s.recent(r, min(q.Recent, outcome.MaxListed), withBodies)
 		}
 		if err != nil {
 			return nil, err

@@ -13,7 +13,10 @@ import (
 )
 
 const (
-	maxSearched  = 100_000 // of the topic's last messages
+	// A search reads at most maxSearched of the topic's last messages. With a filter it reads little more than their
+	// queue entries, and examines maxFiltered.
+	maxSearched  = 100_000
+	maxFiltered  = 2_000_000
 	searchStep   = 2000
 	maxBodyBytes = 256
 )
@@ -27,12 +30,15 @@ var notes = map[outcome.State]string{
 	outcome.Missed:   "it was deleted, dropped or skipped before all consumers had it",
 }
 
-// recent returns an edge's last commands.
-func (s *Service) recent(r *receiver, limit int, withBodies bool) (all []outcome.Command, err error) {
-	queues := s.queues(topic)
+// recent returns an edge's last commands, and whether the topic has or may have earlier ones.
+func (s *Service) recent(r *receiver, limit int, withBodies bool) (all []outcome.Command, truncated bool, err error) {
+	queues, searched := s.queues(topic), maxSearched
+	if r.filter() != nil {
+		searched = maxFiltered
+	}
 	for _, q := range queues {
-		first, enough := max(q.Min(), q.Max()-int64(maxSearched/len(queues))), len(all)+limit
-		for to := q.Max(); to > first && len(all) < enough && err == nil; to -= searchStep {
+		first, enough := max(q.Min(), q.Max()-int64(searched/len(queues))), len(all)+limit
+		for to := q.Max(); to > first && len(all) <= enough && err == nil; to -= searchStep {
 			var found []outcome.Command
 			found, err = s.read(r, q, max(to-searchStep, first), to, withBodies)
 			all = append(slices.DeleteFunc(found, r.joinedAfter), all...)
@@ -40,9 +46,10 @@ func (s *Service) recent(r *receiver, limit int, withBodies bool) (all []outcome
 		if len(queues) > 1 {
 			slices.SortStableFunc(all, func(a, b outcome.Command) int { return a.Sent.Compare(b.Sent) })
 		}
+		truncated = truncated || first > q.Min() || len(all) > limit
 		all = all[max(len(all)-limit, 0):]
 	}
-	return all, err
+	return all, truncated, err
 }
 
 // lookUp returns the command with a tag at a place, or none. It has no ID if the core has deleted it.
@@ -64,7 +71,7 @@ func (s *Service) lookUp(r *receiver, tag string, at outcome.Place) ([]outcome.C
 func (s *Service) read(r *receiver, q *spool.Queue, from, to int64, withBodies bool) (found []outcome.Command, err error) {
 	now := s.Spool.Clock().Read()
 	correction := s.Spool.Correction(q, now)
-	err = query.EachRecord(s.Spool, q, from, to, nil, func(v *message.View) {
+	err = query.EachRecord(s.Spool, q, from, to, r.filter(), func(v *message.View) {
 		tag := property(v, message.PropertyTags)
 		if tag != r.id && tag != outcome.All && (s.Access.Enrolled(tag) || !r.accepts(tag)) {
 			return

@@ -13,6 +13,8 @@ import (
 type AuditEntry struct {
 	fleet.AuditEntry
 	Server string `json:"server"`
+	// Truncated marks the oldest entry of a log that has dropped earlier ones.
+	Truncated bool `json:"truncated,omitempty"`
 }
 
 // Audit returns the audit logs of the servers, oldest entry first. Only Sluice's servers have one.
@@ -37,7 +39,8 @@ func (s server) audit(ctx context.Context) ([]AuditEntry, error) {
 		return s.client.Call(ctx, s.addr, req)
 	})
 	var log struct {
-		Entries []AuditEntry `json:"entries"`
+		Entries   []AuditEntry `json:"entries"`
+		Truncated bool         `json:"truncated"`
 	}
 	err := call.Decode(ctx, protocol.NewRequest(protocol.ListAudit, nil, nil), &log)
 	switch {
@@ -47,7 +50,7 @@ func (s server) audit(ctx context.Context) ([]AuditEntry, error) {
 		err = errors.New("it keeps no audit log; it is Apache's")
 	}
 	for i := range log.Entries {
-		log.Entries[i].Server = s.name
+		log.Entries[i].Server, log.Entries[i].Truncated = s.name, log.Truncated && i == 0
 	}
 	return log.Entries, s.failed(err)
 }

@@ -73,6 +73,7 @@ func (c Core) Recent(ctx context.Context, edge string, count int) (all outcome.L
 			all = lists[0]
 		default:
 			all.Deleted, all.Commands = all.Deleted+lists[0].Deleted, append(all.Commands, lists[0].Commands...)
+			all.Truncated = all.Truncated || lists[0].Truncated || len(all.Commands) > count
 			slices.SortStableFunc(all.Commands, func(a, b outcome.Command) int { return a.Sent.Compare(b.Sent) })
 		}
 	}

@@ -46,6 +46,8 @@ type List struct {
 	Unconfirmed bool      `json:"unconfirmed,omitempty"`
 	Deleted     int64     `json:"deleted"`  // commands that the core has deleted unfetched, since the last dismissal
 	Commands    []Command `json:"commands"` // the oldest first
+	// Truncated means that the core has earlier commands for the edge, or has not searched all that it has.
+	Truncated bool `json:"truncated,omitempty"`
 }
 
 // A Command is a message for an edge, with its state there.
