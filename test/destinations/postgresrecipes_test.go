@@ -89,17 +89,15 @@ func TestPostgresHarmlessRepeats(t *testing.T) {
 	s := c.startShop("shop-1")
 	s.send("readings", "", 0, 100, jsonReading)
 	s.send("readings", "", 0, 2, func(n int) string { return fmt.Sprint("text ", n) })
-	replay := func() {
-		c.awaitDrained()
-		c.command("upstream", "replay", "db", "--since", "1h")
-		c.awaitDrained()
-	}
-	replay()
+	c.awaitDrained()
+	db.SQL(`INSERT INTO readings SELECT * FROM readings`)
 	requireRows(t, db, `SELECT count(*) FROM readings`, "204")
 	db.SQL(r.sql("unique.sql"))
 	c.reload(withStatement(db, r.sql("once.sql")))
 	s.send("readings", "", 100, 110, jsonReading)
-	replay()
+	c.awaitDrained()
+	c.command("upstream", "replay", "db", "--since", "1h")
+	c.awaitDrained()
 	requireRows(t, db, `SELECT count(*), count(DISTINCT id) FROM readings`, "112|112")
 	const device = `{"time": "2020-01-01", "origin": "a", "topic": "b", "id": "17", "body": null, "ordering_key": `
 	db.SQL(`PREPARE once AS ` + r.sql("once.sql") + `; EXECUTE once('[` + device + `"fridge"}, ` + device + `"oven"}]');` + r.sql("unique.sql"))

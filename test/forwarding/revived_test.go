@@ -14,7 +14,6 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/hostclock"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
-	"github.com/sluicemq/sluice/internal/testing/natstest"
 	role "github.com/sluicemq/sluice/sidecar"
 	"github.com/sluicemq/sluice/sockets"
 	"github.com/sluicemq/sluice/spool"
@@ -31,6 +30,7 @@ type clockedEdge struct {
 	network *memnet.Network
 	link    *link
 	cluster cluster
+	control *http.ServeMux
 	stop    func()
 }
 
@@ -46,6 +46,8 @@ func (e *clockedEdge) boot() {
 		Upstreams: map[string]lanes.Upstream{"core": {Name: "core", Sender: sender}},
 	}, sp)
 	must(e.t, err)
+	e.control = http.NewServeMux()
+	s.Mount(e.control)
 	stopSpool, stopSidecar := e.run(sp.Run), e.run(s.Run)
 	e.stop = func() { stopSidecar(); stopSpool() }
 	e.t.Cleanup(e.stop)
@@ -90,10 +92,7 @@ func TestMessagesThatAWrongClockHasExpiredArriveOnce(t *testing.T) {
 			continue
 		}
 		t.Run(k.name, func(t *testing.T) {
-			natstest.Bubble(t, func(t *testing.T) {
-				network := memnet.New()
-				e := &clockedEdge{t: t, dir: t.TempDir(), network: network, cluster: k.start(t, network, "east", linkHost), link: newLink(t, network, k, time.Millisecond)}
-				e.boot()
+			withClockedEdge(t, k, func(e *clockedEdge) {
 				e.send("a")
 				e.wantStored("a")
 				e.link.disconnect(time.Now().Add(3*time.Minute + 10*time.Second))

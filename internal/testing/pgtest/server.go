@@ -115,6 +115,11 @@ func (s *Server) Rows() (rows []Row) {
 	return rows
 }
 
+// Delete removes the rows that match, and leaves the cursors alone.
+func (s *Server) Delete(match func(Row) bool) {
+	s.locked(func() { s.rows = slices.DeleteFunc(slices.Clone(s.rows), match) })
+}
+
 // Connections returns the number of open ones.
 func (s *Server) Connections() (n int) {
 	s.locked(func() { n = len(s.sessions) })
