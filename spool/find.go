@@ -3,6 +3,7 @@ package spool
 import (
 	"context"
 
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/internal/keyindex"
 )
 
@@ -22,6 +23,8 @@ type KeyQuery struct {
 	Kind       KeyKind
 	Begin, End int64 // store time in ms, both inclusive; End 0 means no end
 	Max        int   // number of messages, at least 1
+	// Select, unless nil, must accept a record too before it counts toward Max. The view is valid only during the call.
+	Select func(*message.View) bool
 }
 
 // An IndexState is the index's position at a query.
@@ -34,7 +37,7 @@ type IndexState struct {
 // caller must call into.Release. It finds the messages that were committed before the call, unless
 // dispatch is more than a second behind or the index is being rebuilt. It compares real keys, not hashes.
 func (s *Spool) Find(ctx context.Context, q KeyQuery, into *Records) (IndexState, error) {
-	query := keyindex.Query{Topic: q.Topic, Key: q.Key, Kind: keyindex.Kind(q.Kind), Begin: q.Begin, End: q.End, Max: q.Max}
+	query := keyindex.Query{Topic: q.Topic, Key: q.Key, Kind: keyindex.Kind(q.Kind), Begin: q.Begin, End: q.End, Max: q.Max, Select: q.Select}
 	indexed, err := s.index.Find(ctx, query, into)
 	return IndexState{Time: s.queues.LastStoreTime(), Offset: indexed}, err
 }

@@ -35,6 +35,8 @@ type Query struct {
 	Kind       Kind
 	Begin, End int64 // store time in ms, both inclusive; End 0 means no end
 	Max        int   // number of messages, at least 1
+	// Select, unless nil, must accept a record too before it counts toward Max.
+	Select func(*message.View) bool
 }
 
 // Find adds the newest matching messages, oldest first, to into, which must be empty, and returns
@@ -141,6 +143,9 @@ func (x *Index) addIfMatching(offset int64, q *Query, into *commitlog.Records) (
 	err = x.log.Reader.Record(offset, into, &v)
 	if err != nil || !q.matches(&v) || offset < x.queues.DeletedAt(q.Topic) {
 		return false, err
+	}
+	if q.Select != nil && !q.Select(&v) {
+		return false, nil
 	}
 	into.Add(v.Bytes())
 	return true, nil

@@ -41,15 +41,17 @@ func TestFind(t *testing.T) {
 			logtest.Must(t, queues.DispatchAll())
 			ctx, cancel := context.WithCancel(t.Context())
 			go x.Run(ctx)
-			for q, want := range map[Query]string{
+			older := func(v *message.View) bool { return string(v.Body()) == "7" }
+			for q, want := range map[*Query]string{
 				{Topic: "T", Key: "k7", Max: 3}:                  "57 107 157",
+				{Topic: "T", Key: "k7", Max: 1, Select: older}:   "7",
 				{Topic: "T", Key: "U7", Max: 3}:                  "7",
 				{Topic: "T", Key: "k7", Kind: UniqueKey, Max: 3}: "",
 				{Topic: "T", Key: "t0", Kind: Tag, Max: 2}:       "98 99",
 				{Topic: "other", Key: "k7", Max: 3}:              "",
 			} {
 				var records commitlog.Records
-				indexed, err := x.Find(ctx, q, &records)
+				indexed, err := x.Find(ctx, *q, &records)
 				if got := strings.Join(logtest.Bodies(t, &records), " "); got != want || err != nil || indexed != base.Log.End() {
 					t.Errorf("from the log %v, %+v: found %q up to %d, %v", fromLog, q, got, indexed, err)
 				}
