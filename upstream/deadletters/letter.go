@@ -1,12 +1,14 @@
 package deadletters
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"strings"
 	"time"
 	"unicode"
 
+	edgeorigin "github.com/sluicemq/sluice/internal/props/origin"
 	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/spool/segment"
 )
@@ -43,6 +45,17 @@ type Letter struct {
 	Leftover bool `json:"leftover,omitempty"`
 	// RetryUntil is set for a letter that is tried again without an operator.
 	RetryUntil time.Time `json:"retry_until,omitzero"`
+
+	// Time, Edge and Lookup describe the message, or the first of a bundle. Letters of earlier releases lack them.
+	Time   time.Time `json:"time,omitzero"`  // see message.Message.Time
+	Edge   string    `json:"edge,omitempty"` // its origin, if an edge has forwarded it
+	Lookup Lookup    `json:"lookup,omitzero"`
+}
+
+// A Lookup has the keys by which an operator knows a message, whether or not it blocks one. It is an object of its own
+// because the cores of all releases withhold a field named "key" from users who may not read the topic.
+type Lookup struct {
+	Key string `json:"key"` // the ordering key and the lookup keys, separated by spaces and shortened
 }
 
 // Contents is a letter with its message, as the producer sent it.
@@ -75,9 +88,14 @@ type header struct {
 
 func headerOf(upstream string, m *message.Message, key, record []byte) header {
 	id, _ := m.Property(message.PropertyUniqueKey)
+	keys, _ := m.Property(message.PropertyKeys)
+	if orderingKey := cmp.Or(string(key), m.OrderingKey()); orderingKey != keys {
+		keys = strings.TrimSpace(orderingKey + " " + keys)
+	}
 	return header{
 		Letter: Letter{Upstream: upstream, Topic: m.Topic, Queue: m.QueueID, Offset: m.QueueOffset, MessageID: brief(id, 128),
-			Key: brief(string(key), 128), Bytes: int64(len(record)), ParkedAt: time.Now().UTC().Truncate(time.Second)},
+			Key: brief(string(key), 128), Bytes: int64(len(record)), ParkedAt: time.Now().UTC().Truncate(time.Second),
+			Time: time.UnixMilli(m.Time()).UTC(), Edge: brief(string(edgeorigin.Of(m.Properties)), 128), Lookup: Lookup{brief(keys, 256)}},
 		Line: digest(key), Born: m.BornTimestamp, Stored: m.StoreTimestamp, BodyCRC: m.BodyCRC, Sum: segment.Checksum(record),
 	}
 }
