@@ -162,7 +162,8 @@ func (r *Router) Mount(mux *http.ServeMux) {
 func (r *Router) ConsoleSource() *source.Routes {
 	return &source.Routes{
 		Store: r.role.Engine.Queries(), Letters: r.Letters, Gaps: r.Streams.Gaps,
-		Lanes: func(topics []string) []routestatus.Lane { return r.Monitor.Estimate(r.Lanes.StatusOf(topics)) },
+		Lanes:       func(topics []string) []routestatus.Lane { return r.Monitor.Estimate(r.Lanes.StatusOf(topics)) },
+		OrderingKey: func(topic string) string { return r.Streams.Policy(topic).OrderingKey },
 	}
 }
 

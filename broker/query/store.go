@@ -5,6 +5,7 @@ package query
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sluicemq/sluice/broker/clients"
 	"github.com/sluicemq/sluice/broker/groups"
@@ -163,6 +164,24 @@ func (s *Store) QueueLag(group, topic string, queue int32) Unconsumed {
 		lag.From, lag.Messages = b.From, b.Messages
 	}
 	return lag
+}
+
+// OldestUnread returns the age of the oldest message of some topics that a group has not consumed, or 0 if there is none.
+// It reads one record of each queue that has a lag.
+func (s *Store) OldestUnread(group string, consumed []*topics.Topic) (age time.Duration) {
+	now := s.Spool.Clock().Now()
+	for _, topic := range consumed {
+		for queue := range topic.ReadQueueNums {
+			lag := s.QueueLag(group, topic.Name, queue)
+			if lag.Messages == 0 {
+				continue
+			}
+			if stored := s.Spool.StoreTime(lag.Queue, lag.From); stored >= 0 {
+				age = max(age, now.Sub(time.UnixMilli(stored)))
+			}
+		}
+	}
+	return age
 }
 
 // Addressed returns the backlog of a group that gets only some commands of a queue. ok is false for any other group.

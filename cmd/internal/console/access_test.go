@@ -13,6 +13,8 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/internal/testing/memnet"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
+	"github.com/sluicemq/sluice/upstream/forward"
 )
 
 const otherHost = "192.0.2.7" // a source address on the in-memory network
@@ -118,15 +120,29 @@ func TestUsersAndRules(t *testing.T) {
 
 	consumer := v.addUser("consumer", "Topic:open Sub")
 	consumer.expect(api+"broker/topics/open/messages/0/0", "", http.StatusOK, `"body":"open"`)
+	consumer.expect(api+"broker/topics/open/messages/0/0/body", "", http.StatusOK, "open")
+	for topic, found := range map[string]int{"open": 1, "secret": 0} {
+		id := get[console.MessageDetail](v.as("root", "root-secret"), "broker/topics/"+topic+"/messages/0/0").ID
+		if page := get[console.Messages](consumer, "broker/messages?key="+id); len(page.Items) != found {
+			t.Errorf("the search for a message of %s found %+v", topic, page)
+		}
+	}
 	for _, path := range []string{
 		"overview", "history", "replicas", "edges", "edge?id=e", "gaps", "dead-letters", "dead-letters/1", "broker/topics", "sidecar/topics", "broker/groups", "broker/groups/ours",
 		"broker/topics/open", "broker/topics/secret/messages", "broker/topics/secret/messages?key=k", "broker/topics/secret/messages/0/0", "broker/topics/absent/messages",
+		"broker/topics/secret/messages/0/0/body", "dead-letters/1/body",
 	} {
 		consumer.expect(api+path, "", http.StatusForbidden)
 	}
 
 	viewer := v.addUser("viewer", "Cluster:DefaultCluster Get", "Topic:open Get", "Group:ours Get")
 	viewer.expect(api+"overview", "", http.StatusOK)
+	letter := &message.Message{Topic: "secret", Body: []byte("x")}
+	letter.SetProperty(message.PropertyKeys, "order-1")
+	must(t, v.node.Sidecar().ConsoleSource().Letters.Park(t.Context(), "core", letter, nil, &forward.RejectedError{Reason: "rejected"}))
+	v.as("root", "root-secret").expect(api+"dead-letters?q=order-1", "", http.StatusOK, `"total":1`)
+	viewer.expect(api+"dead-letters?q=order-1", "", http.StatusOK, `"total":0`)
+	viewer.expect(api+"dead-letters/1/body", "", http.StatusForbidden, "Sub or Get")
 	viewer.expect(api+"dead-letters/replay", `{"all":true}`, http.StatusForbidden, "Update")
 	viewer.expect(api+"dead-letters/drop", `{"all":true}`, http.StatusForbidden, "Update")
 	if list := get[console.Page[console.Topic]](viewer, "broker/topics").Items; len(list) != 2 || list[0].Messages != 1 ||

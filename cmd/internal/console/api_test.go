@@ -137,6 +137,10 @@ func TestBodiesAndSearch(t *testing.T) {
 	if m := get[console.MessageDetail](v, messages+"/0/2"); m.Body != strings.Repeat("€", 256<<10/3) || !m.Truncated || m.Preview != strings.Repeat("€", 85) {
 		t.Errorf("%d bytes of %s, truncated %v, preview %q", len(m.Body), m.Encoding, m.Truncated, m.Preview)
 	}
+	if h, body := v.expect(api+messages+"/0/2/body", "", http.StatusOK); string(body) != strings.Repeat("€", 1<<20) ||
+		h.Get("Content-Disposition") != "attachment; filename=demo-0-2.bin" || h.Get("Content-Type") != "application/octet-stream" {
+		t.Errorf("the download has %d bytes and the headers %v", len(body), h)
+	}
 	found := get[console.Messages](v, messages+"?key=order-1").Items
 	if len(found) != 2 || found[0].Offset != 3 {
 		t.Fatalf("found %+v", found)
@@ -147,6 +151,7 @@ func TestBodiesAndSearch(t *testing.T) {
 	_, err = v.node.Broker().Queries().Visit("demo", query.Location{}, func(m *message.Message) { offsetID = message.OffsetID(m.StoreHost, m.PhysicalOffset) })
 	must(t, err)
 	v.expect(api+messages+"?key="+offsetID, "", http.StatusOK, `"preview":"keyed"`)
+	v.expect(api+"broker/messages?key="+offsetID, "", http.StatusOK, `"topic":"demo"`)
 	v.expect(api+"broker/topics/other/messages?key="+offsetID, "", http.StatusOK, `"items":[]`)
 }
 
@@ -185,6 +190,7 @@ func TestDeadLettersGapsAndEdges(t *testing.T) {
 	v.expect(api+"edge?id=absent", "", http.StatusNotFound)
 	first := strconv.FormatInt(letters[0].ID, 10)
 	v.expect(api+"dead-letters/"+first, "", http.StatusOK, large)
+	v.expect(api+"dead-letters/"+first+"/body", "", http.StatusOK, large)
 	v.expect(api+"dead-letters/replay", `{"ids":[99]}`, http.StatusNotFound)
 	v.expect(api+"dead-letters/replay", `{"ids":[`+first+`]}`, http.StatusOK, `"count":1`)
 	await(v, "dead-letters", func(p console.DeadLetters) bool {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/sluicemq/sluice/broker"
+	"github.com/sluicemq/sluice/broker/landing"
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/fleet/enroll"
 	"github.com/sluicemq/sluice/internal/fleet/outcome"
@@ -62,12 +63,24 @@ func whyNoCommand(r *request, b *broker.Broker, list outcome.List) string {
 
 func showCommands(_ *request, _ *broker.Broker, all Commands) (any, error) { return all, nil }
 
+// A newCommand is the body of POST commands/send?id=ID. The response counts 0 if it was stored before.
+type newCommand struct {
+	Body string `json:"body"`
+	TTL  string `json:"ttl"`
+	Key  string `json:"key"` // of idempotency; optional
+}
+
+// mark returns the mark by which the broker recognizes a repeat. The same key with other content is another command.
+func (c newCommand) mark(user, edge string) landing.Mark {
+	if c.Key == "" {
+		return landing.Mark{}
+	}
+	return landing.Mark{Kind: landing.Key, Cursor: landing.Name("console", user, edge, c.Key, c.TTL, c.Body)}
+}
+
 // sendCommand reads the body before it uses the broker, so that a slow client cannot delay a role change.
 func (c *Console) sendCommand(r *request) (any, error) {
-	var command struct {
-		Body string `json:"body"`
-		TTL  string `json:"ttl"`
-	}
+	var command newCommand
 	err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, maxCommandBytes)).Decode(&command)
 	return c.withCommands(protocol.SendMessage, func(r *request, b *broker.Broker, to Commands) (any, error) {
 		switch ttl, ttlErr := timespan.Parse(cmp.Or(command.TTL, "0s")); {
@@ -78,8 +91,12 @@ func (c *Console) sendCommand(r *request) (any, error) {
 		case to.CannotSend != "":
 			return nil, errorf(http.StatusConflict, "%s", to.CannotSend)
 		default: // into the first queue, as 'sluice edge send' does
-			stored, err := b.Put(r.Context(), enroll.CommandTopic, r.visitor.Addr, []message.Message{outcome.NewMessage(to.Edge, []byte(command.Body), ttl)})
-			return Changed{len(stored)}, err
+			messages := []message.Message{outcome.NewMessage(to.Edge, []byte(command.Body), ttl)}
+			stored, err := b.PutMarked(r.Context(), enroll.CommandTopic, r.visitor.Addr, messages, []landing.Mark{command.mark(r.visitor.User, to.Edge)})
+			if err != nil || stored[0].Repeated {
+				return Changed{}, err
+			}
+			return Changed{1}, nil
 		}
 	})(r)
 }

@@ -76,13 +76,16 @@ func New(o Options) *Console {
 	c.route(stores, "GET", "gaps", noMessages, c.withForwarding(listGaps))
 	c.route(stores, "GET", "dead-letters", showsMessages, c.withForwarding(listDeadLetters))
 	c.route(stores, "GET", "dead-letters/{id}", showsMessages, c.withForwarding(showDeadLetter))
+	c.route(stores, "GET", "dead-letters/{id}/body", showsMessages, c.withForwarding(downloadDeadLetter))
 	c.route(stores, "POST", "dead-letters/replay", showsMessages, c.changeDeadLetters("replay", replayDeadLetters))
 	c.route(stores, "POST", "dead-letters/drop", showsMessages, c.changeDeadLetters("drop", dropDeadLetters))
 	for _, name := range []string{sidecarStore, brokerStore} {
 		c.route(stores, "GET", name+"/topics", noMessages, c.withStore(name, listTopics))
 		c.route(stores, "GET", name+"/topics/{topic}", noMessages, c.withStore(name, showTopic))
 		c.route(stores, "GET", name+"/topics/{topic}/messages", showsMessages, c.withStore(name, listMessages))
-		c.route(stores, "GET", name+"/topics/{topic}/messages/{queue}/{offset}", showsMessages, c.withStore(name, showMessage))
+		c.route(stores, "GET", name+"/topics/{topic}/messages/{queue}/{offset}", showsMessages, c.withStore(name, withMessage(showMessage)))
+		c.route(stores, "GET", name+"/topics/{topic}/messages/{queue}/{offset}/body", showsMessages, c.withStore(name, withMessage(downloadMessage)))
+		c.route(stores, "GET", name+"/messages", showsMessages, c.withStore(name, searchAllTopics))
 		c.route(stores, "GET", name+"/groups", noMessages, c.withStore(name, listGroups))
 		c.route(stores, "GET", name+"/groups/{group}", noMessages, c.withStore(name, showGroup))
 	}

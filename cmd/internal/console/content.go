@@ -15,17 +15,23 @@ const (
 	maxBody    = 256 << 10 // bytes of a body in a detail
 )
 
+// A place is where a message was found. In a light queue, that is not what its record says.
+type place struct {
+	topic string
+	query.Location
+}
+
 // summarize returns the list item of a message. It shares no memory with m.
-func summarize(m *message.Message, at query.Location) Message {
+func summarize(m *message.Message, at place) Message {
 	property := func(name string) string {
 		value, _ := m.Property(name)
 		return shorten(value)
 	}
 	item := Message{
-		Queue: at.Queue, Offset: at.Offset, Stored: timeOf(m.StoreTimestamp), Size: len(m.Body),
+		Topic: at.topic, Queue: at.Queue, Offset: at.Offset, Time: timeOf(m.Time()), Stored: timeOf(m.StoreTimestamp), Size: len(m.Body),
 		ID:   cmp.Or(property(message.PropertyUniqueKey), message.OffsetID(m.StoreHost, m.PhysicalOffset)),
 		Tags: property(message.PropertyTags), Keys: property(message.PropertyKeys), Binary: true,
-		Edge: shorten(string(origin.Of(m.Properties))),
+		Edge: shorten(string(origin.Of(m.Properties))), OrderingKey: property(message.PropertyShardingKey),
 	}
 	if plain, cut, err := message.DecompressPrefix(m.SysFlag, m.Body, maxPreview); err == nil {
 		text, ok := asText(plain, cut)

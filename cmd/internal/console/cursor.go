@@ -1,19 +1,50 @@
 package console
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"math"
 	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/sluicemq/sluice/broker/query"
+	"github.com/sluicemq/sluice/broker/topics"
 )
 
-// encodeCursor encodes an offset for each queue as varints in base64. No offsets give "".
+// encodeCursor encodes an offset for each queue as varints in base64.
 func encodeCursor(ends []int64) string {
 	var raw []byte
 	for _, end := range ends {
 		raw = binary.AppendUvarint(raw, uint64(end))
 	}
 	return base64.RawURLEncoding.EncodeToString(raw)
+}
+
+// cursorIn returns the cursor of a page that begins below some offsets of a topic.
+func cursorIn(topic string, ends []int64) string { return encodeCursor(ends) + "." + topic }
+
+// startIn returns, for each queue of a topic, the offset below which the requested page lies. It returns nil if the
+// request's cursor has passed the topic.
+func startIn(r *request, topic *topics.Topic) ([]int64, error) {
+	queues := int(query.QueueCount(topic))
+	only, err := r.number("queue", -1, 0, queues-1)
+	offsets, from, _ := strings.Cut(r.params.Get("cursor"), ".")
+	if err != nil || topic.Name < from {
+		return nil, err
+	}
+	ends := slices.Repeat([]int64{math.MaxInt64}, queues)
+	if offsets != "" && cmp.Or(from, topic.Name) == topic.Name {
+		if ends, err = decodeCursor(offsets, queues); err != nil {
+			return nil, err
+		}
+	}
+	if only >= 0 {
+		clear(ends[:only])
+		clear(ends[only+1:])
+	}
+	return ends, nil
 }
 
 // decodeCursor returns an offset for each of the queues. Those that were added after the cursor was made get 0.

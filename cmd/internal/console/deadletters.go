@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"math"
 	"net/http"
@@ -18,11 +19,11 @@ import (
 // maxSelectionBytes bounds the body of a replay or drop.
 const maxSelectionBytes = 64 << 10
 
-// hideUnreadable clears the message's id and key, and the server's words, of each letter whose topic the user may not read.
+// hideUnreadable clears the message's id, keys and edge, and the server's words, of each letter whose topic the user may not read.
 func (r *request) hideUnreadable(letters []deadletters.Letter) {
 	for i := range letters {
 		if l := &letters[i]; !r.may(protocol.ViewMessageByID, l.Topic, "") {
-			l.MessageID, l.Key, l.Reason = "", "", redact.Reason(l.Reason)
+			l.MessageID, l.Key, l.Lookup.Key, l.Edge, l.Reason = "", "", "", "", redact.Reason(l.Reason)
 		}
 	}
 }
@@ -35,23 +36,37 @@ func listDeadLetters(r *request, s *source.Routes) (any, error) {
 	letters, err := s.Letters.List(deadletters.Selection{})
 	r.hideUnreadable(letters)
 	return pageOf(p, slices.DeleteFunc(letters, func(l deadletters.Letter) bool {
-		return l.State == deadletters.Delayed || !p.matches(l.Topic, l.Upstream, l.Key, l.MessageID, l.Reason)
+		return l.State == deadletters.Delayed || !p.matches(l.Topic, l.Upstream, l.Key, l.Lookup.Key, l.Edge, l.MessageID, l.Reason)
 	})), err
 }
 
-func showDeadLetter(r *request, s *source.Routes) (any, error) {
+// findDeadLetter returns the letter in the request's path, if the user may read it.
+func findDeadLetter(r *request, s *source.Routes) (deadletters.Contents, error) {
 	id, err := parseNumber("id", r.PathValue("id"), 0, math.MaxInt64)
 	if err = cmp.Or(r.requireStatus(), err); err != nil {
-		return nil, err
+		return deadletters.Contents{}, err
 	}
 	c, err := s.Letters.Show(id)
 	if err == nil {
-		err = r.require(protocol.ViewMessageByID, c.Topic, "")
+		err = r.requireMessages(c.Topic)
 	}
+	return c, err
+}
+
+func showDeadLetter(r *request, s *source.Routes) (any, error) {
+	c, err := findDeadLetter(r, s)
 	if err != nil {
 		return nil, err
 	}
 	return DeadLetterDetail{Letter: c.Letter, Born: timeOf(c.BornAt.UnixMilli()), Content: contentOf(c.SysFlag, c.Body, c.Properties)}, nil
+}
+
+func downloadDeadLetter(r *request, s *source.Routes) (any, error) {
+	c, err := findDeadLetter(r, s)
+	if err != nil {
+		return nil, err
+	}
+	return attachmentOf(fmt.Sprint("dead-letter-", c.ID), c.SysFlag, c.Body), nil
 }
 
 // A letterChange replays or drops the dead letters with the ids, or all if there are none. It returns their number.

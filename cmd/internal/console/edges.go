@@ -3,6 +3,7 @@ package console
 import (
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/sluicemq/sluice/cmd/internal/serving"
 	"github.com/sluicemq/sluice/internal/fleet"
@@ -30,11 +31,21 @@ func listEdges(r *request, table *fleet.Table) (any, error) {
 		return nil, err
 	}
 	edges, cause := fleet.Triage(table.List()), r.params.Get("cause")
-	totals := fleet.Sum(edges)
+	totals := Totals{fleet.Sum(edges), undeliveredAge(edges)}
 	edges = slices.DeleteFunc(edges, func(e fleet.Assessment) bool {
 		return cause != "" && e.Cause() != cause || !p.matches(e.ID, e.Address) && (e.Figures == nil || !p.matches(e.Version))
 	})
 	return Edges{pageOf(p, edges), totals}, nil
+}
+
+// undeliveredAge returns the age of the oldest report that adds to the sum of undelivered messages.
+func undeliveredAge(edges []fleet.Assessment) (age time.Duration) {
+	for i := range edges {
+		if fleet.Sum(edges[i:i+1]).Undelivered > 0 {
+			age = max(age, edges[i].ReportAge)
+		}
+	}
+	return age
 }
 
 func showEdge(r *request, table *fleet.Table) (any, error) { return findEdge(r, table) }

@@ -80,7 +80,7 @@ func showGroup(r *request, s store) (any, error) {
 	slices.SortStableFunc(lags, func(a, b GroupTopic) int { return cmp.Compare(b.Lag, a.Lag) })
 	d := GroupDetail{Group: sumLag(name, lags), Clients: s.members(name), ByTopic: head(lags), Queues: s.groupQueues(name, list, p)}
 	d.Members, d.DeadLetters = s.Clients.Count(name), s.deadLetterCount(r, name)
-	d.UnacknowledgedByTopic = map[string]int64{}
+	d.OldestAge, d.UnacknowledgedByTopic = s.OldestUnread(name, list), map[string]int64{}
 	for _, topic := range s.Offsets.Topics(name) {
 		n, _ := s.Unacknowledged(name, topic)
 		d.Unacknowledged += n

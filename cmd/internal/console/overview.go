@@ -49,8 +49,8 @@ func (c *Console) brokerOverview(ctx context.Context, b *monitor.Broker) *Broker
 func sidecarOverview(r *status.Report) *SidecarOverview {
 	s := &SidecarOverview{
 		Edge: r.Edge, Uptime: r.Uptime, Accepted: r.Accepted, Rejected: r.Refused, Forwarding: forwardingOf(&r.Report),
-		Spool: spoolOf(&r.Spool), Inputs: head(r.Doors), Downlinks: explainDownlinks(head(r.Downlinks)),
-		Streams: head(r.Streams), Notes: r.Notes(),
+		Spool: spoolOf(&r.Spool), Inputs: r.Doors, Downlinks: explainDownlinks(r.Downlinks),
+		Streams: r.Streams, Notes: r.Notes(),
 	}
 	if r.Replication != nil && len(r.Streams) == 0 { // every serving sidecar has the default stream
 		s.Unavailable = storestatus.NotServing(r.Replication).Error()

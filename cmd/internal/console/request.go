@@ -17,6 +17,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/console/source"
 	"github.com/sluicemq/sluice/internal/text/redact"
 	"github.com/sluicemq/sluice/protocol"
+	"github.com/sluicemq/sluice/protocol/message"
 	"github.com/sluicemq/sluice/protocol/rights"
 	"github.com/sluicemq/sluice/upstream/routestatus"
 )
@@ -66,6 +67,19 @@ func (r *request) may(code protocol.RequestCode, topic, group string) bool {
 
 // requireStatus requires the right to read the node's statistics.
 func (r *request) requireStatus() error { return r.require(protocol.GetBrokerRuntimeInfo, "", "") }
+
+// requireMessages requires the right to read the messages of a topic.
+func (r *request) requireMessages(topic string) error {
+	if !r.may(protocol.ViewMessageByID, topic, "") {
+		return errorf(http.StatusForbidden, "user %s may not read the topic %.255s: that needs the action Sub or Get on it", r.visitor.User, topic)
+	}
+	return nil
+}
+
+// permit decides on the single messages of a topic that the user may read.
+func (r *request) permit() access.Permit {
+	return r.access.PermitOf(r.visitor.User, r.visitor.Addr.Addr(), "")
+}
 
 // reader returns which messages the user may read.
 func (r *request) reader() fleet.Reader {
@@ -133,11 +147,14 @@ func (c *Console) route(pool workers, method, path string, shows exposure, h han
 		}
 		body, err := h(&request{Request: r, params: params, visitor: httpguard.VisitorOf(r), access: c.o.Access})
 		_ = conn.SetWriteDeadline(time.Now().Add(responseTimeout))
-		if err != nil {
+		switch file, isFile := body.(attachment); {
+		case err != nil:
 			writeError(w, r, err)
-			return
+		case isFile:
+			file.write(w)
+		default:
+			writeJSON(w, http.StatusOK, body)
 		}
-		writeJSON(w, http.StatusOK, body)
 	})
 }
 
@@ -165,19 +182,30 @@ func (c *Console) checkRequest(w http.ResponseWriter, r *http.Request, method st
 // A store is what topics, messages and groups are read from.
 type store struct {
 	*query.Store
-	lanes func(topics []string) []routestatus.Lane
+	routes *source.Routes // nil if nothing is forwarded
+}
+
+func (s store) lanes(topics []string) []routestatus.Lane {
+	if s.routes == nil {
+		return nil
+	}
+	return s.routes.Lanes(topics)
+}
+
+// orderingKey returns the name of the property that has the ordering keys of a topic.
+func (s store) orderingKey(topic string) string {
+	if s.routes == nil {
+		return message.PropertyShardingKey
+	}
+	return s.routes.OrderingKey(topic)
 }
 
 func (c *Console) withStore(name string, h func(*request, store) (any, error)) handler {
 	if name == sidecarStore {
-		return c.withSidecar(func(r *request, s *source.Routes) (any, error) { return h(r, store{s.Store, s.Lanes}) })
+		return c.withSidecar(func(r *request, s *source.Routes) (any, error) { return h(r, store{s.Store, s}) })
 	}
 	return withSlot(c, name, c.o.Broker, func(r *request, b serving.Broker) (any, error) {
-		lanes := func([]string) []routestatus.Lane { return []routestatus.Lane{} }
-		if routes := routesOf(b); routes != nil {
-			lanes = routes.Lanes
-		}
-		return h(r, store{b.Engine.Queries(), lanes})
+		return h(r, store{b.Engine.Queries(), routesOf(b)})
 	})
 }
 

@@ -41,12 +41,19 @@ func (c *Console) replicas(r *request) (any, error) {
 func listGaps(r *request, s *source.Routes) (any, error) {
 	p, err := r.listParams()
 	// The records are also the messages of a topic.
-	if err = cmp.Or(r.require(protocol.ViewMessageByID, streams.GapTopic, ""), err); err != nil {
+	if err = cmp.Or(r.requireMessages(streams.GapTopic), err); err != nil {
 		return nil, err
 	}
-	gaps := slices.DeleteFunc(s.Gaps().Gaps, func(g streams.Gap) bool {
+	kept := s.Gaps()
+	older := kept.Published
+	for _, g := range kept.Gaps {
+		if g.Number > 0 && g.Number <= kept.Published {
+			older--
+		}
+	}
+	gaps := slices.DeleteFunc(kept.Gaps, func(g streams.Gap) bool {
 		return !p.matches(g.Stream, g.Topic, string(g.Cause), g.Upstream, g.Group, g.Input)
 	})
 	slices.Reverse(gaps)
-	return pageOf(p, gaps), nil
+	return Gaps{pageOf(p, gaps), older}, nil
 }

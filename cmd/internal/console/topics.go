@@ -67,12 +67,17 @@ func timeOf(ms int64) time.Time {
 	return time.UnixMilli(ms).UTC()
 }
 
-// topic returns the topic in the request's path. The right comes first, so that a denial does not reveal whether it exists.
-func (s store) topic(r *request, code protocol.RequestCode) (*topics.Topic, error) {
-	name := r.PathValue("topic")
-	if err := r.require(code, name, ""); err != nil {
-		return nil, err
+// readableTopic is topic for a user who may read its messages.
+func (s store) readableTopic(r *request) (*topics.Topic, error) {
+	return s.topic(r, r.requireMessages(r.PathValue("topic")))
+}
+
+// topic returns the topic in the request's path. A denial comes first, so that it does not reveal whether the topic exists.
+func (s store) topic(r *request, denial error) (*topics.Topic, error) {
+	if denial != nil {
+		return nil, denial
 	}
+	name := r.PathValue("topic")
 	topic, ok := s.Topics.Get(name)
 	if !ok {
 		return nil, errorf(http.StatusNotFound, "there is no topic %.255q", name)
@@ -81,7 +86,7 @@ func (s store) topic(r *request, code protocol.RequestCode) (*topics.Topic, erro
 }
 
 func showTopic(r *request, s store) (any, error) {
-	topic, err := s.topic(r, protocol.GetTopicStatsInfo)
+	topic, err := s.topic(r, r.require(protocol.GetTopicStatsInfo, r.PathValue("topic"), ""))
 	if err != nil {
 		return nil, err
 	}
@@ -102,6 +107,6 @@ func showTopic(r *request, s store) (any, error) {
 		}
 	}
 	slices.SortStableFunc(d.Groups, func(a, b TopicGroup) int { return cmp.Compare(b.Lag, a.Lag) })
-	d.Groups = head(d.Groups)
+	d.Groups, d.GroupCount = head(d.Groups), len(d.Groups)
 	return d, nil
 }

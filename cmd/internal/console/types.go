@@ -195,10 +195,11 @@ type Topic struct {
 // TopicDetail is the response to GET STORE/topics/{topic}.
 type TopicDetail struct {
 	Topic
-	Permission string       `json:"permission"` // "rw", "r", "w" or ""
-	Offsets    []QueueRange `json:"offsets"`    // one for each queue
-	Groups     []TopicGroup `json:"groups"`     // those that the user may see, at most 500, the largest lag first
-	Forwarding []Route      `json:"forwarding"` // upstream, state, last_error, backlog, oldest_age_ns, rate, drain_ns, ...
+	Permission string       `json:"permission"`  // "rw", "r", "w" or ""
+	Offsets    []QueueRange `json:"offsets"`     // one for each queue
+	Groups     []TopicGroup `json:"groups"`      // those that the user may see, at most 500, the largest lag first
+	GroupCount int          `json:"group_count"` // before that cut
+	Forwarding []Route      `json:"forwarding"`  // upstream, state, last_error, backlog, oldest_age_ns, rate, drain_ns, ...
 }
 
 // A QueueRange says which offsets a queue has: from Min to just before Max.
@@ -216,18 +217,25 @@ type TopicGroup struct {
 }
 
 // Messages is the response to GET STORE/topics/{topic}/messages, the newest first. Its parameters are
-// limit (default 50, at most 200), queue and cursor; or key, which finds up to 64 messages by key or message id.
-// The parameter edge keeps only the messages of that edge. A page may then be short or empty, and still have a cursor.
+// limit (default 50, at most 200), queue, cursor, edge, and key: a message id, a lookup key or an ordering key.
+// A page may be short or empty, and still have a cursor. GET STORE/messages searches for a key in all topics that
+// the user may read, in the order of their names.
 type Messages struct {
 	Items  []Message `json:"items"`
-	Cursor string    `json:"cursor,omitempty"` // continues with older messages; left out at the end
+	Cursor string    `json:"cursor,omitempty"` // continues the list; left out at the end
+	// Indexed means that the items are from the index, which lacks ordering keys. The parameter scan=1 bypasses it.
+	Indexed    bool      `json:"indexed,omitempty"`
+	Read       int       `json:"read"`                  // messages that were read without the index
+	ReadBackTo time.Time `json:"read_back_to,omitzero"` // store time of the last of them
 }
 
 // A Message is a list item. Its texts are cut at 256 bytes.
 type Message struct {
+	Topic  string    `json:"topic"`
 	Queue  int32     `json:"queue"`
 	Offset int64     `json:"offset"`
 	ID     string    `json:"id"`
+	Time   time.Time `json:"time,omitzero"` // when it was born at its site
 	Stored time.Time `json:"stored,omitzero"`
 	Tags   string    `json:"tags"`
 	Keys   string    `json:"keys"` // separated by spaces
@@ -236,12 +244,14 @@ type Message struct {
 	Preview string `json:"preview"`
 	Binary  bool   `json:"binary,omitempty"`
 	Edge    string `json:"edge,omitempty"` // at which it entered Sluice, if an edge has forwarded it
+
+	OrderingKey string `json:"ordering_key,omitempty"`
 }
 
-// MessageDetail is the response to GET STORE/topics/{topic}/messages/{queue}/{offset}.
+// MessageDetail is the response to GET STORE/topics/{topic}/messages/{queue}/{offset}. With /body after that path,
+// or after that of a dead letter, the response is the whole body as an attachment.
 type MessageDetail struct {
 	Message
-	Topic      string    `json:"topic"`
 	BornHost   string    `json:"born_host"`
 	Reconsumed int32     `json:"reconsumed"`
 	Born       time.Time `json:"born,omitzero"`
@@ -280,6 +290,8 @@ type GroupDetail struct {
 	Clients []Member         `json:"clients"`  // at most 500
 	ByTopic []GroupTopic     `json:"by_topic"` // at most 500, the largest lag first
 	Queues  Page[GroupQueue] `json:"queues"`   // sorted by topic and queue
+	// OldestAge is the time since its oldest unread message was stored.
+	OldestAge time.Duration `json:"oldest_age_ns"`
 	// UnacknowledgedByTopic has at most 500 topics, and none whose count is 0.
 	UnacknowledgedByTopic map[string]int64 `json:"unacknowledged_by_topic"`
 }
@@ -308,7 +320,7 @@ type GroupQueue struct {
 	LastConsumed time.Time `json:"last_consumed,omitzero"`
 }
 
-// DeadLetters is the response to GET dead-letters, the oldest first. q matches the topic, upstream, key,
+// DeadLetters is the response to GET dead-letters, the oldest first. q matches the topic, upstream, keys, edge,
 // message id or reason. The state "refused" means that an operator must replay or drop the message, and
 // "held" that it waits for such a message. Delayed messages are not listed.
 type DeadLetters = Page[deadletters.Letter]
@@ -333,7 +345,10 @@ type Changed struct {
 }
 
 // Gaps is the response to GET gaps, the newest first. q matches the stream, topic, cause, upstream, group or input.
-type Gaps = Page[streams.Gap]
+type Gaps struct {
+	Page[streams.Gap]
+	Older int64 `json:"older"` // records that are only in the topic of gaps, and that q has not searched
+}
 
 // Replicas is the response to GET replicas. A part that the node lacks is left out.
 type Replicas struct {
@@ -346,7 +361,13 @@ type Replicas struct {
 // parameter cause selects one of Totals.Causes. GET edge?id=ID responds with a fleet.Detail.
 type Edges struct {
 	Page[fleet.Assessment]
-	Totals fleet.Totals `json:"totals"` // of all edges, whatever the parameters are
+	Totals Totals `json:"totals"` // of all edges, whatever the parameters are
+}
+
+// Totals are sums over the edges' last reports.
+type Totals struct {
+	fleet.Totals
+	UndeliveredAge time.Duration `json:"undelivered_age_ns"` // of the oldest report that adds to Undelivered
 }
 
 // A Rollout is an item of GET rollouts, which has the five newest without their files. It counts this broker's edges.

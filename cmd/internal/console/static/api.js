@@ -8,12 +8,14 @@ export function query(parameters) {
   return text && `?${text}`;
 }
 
+// address returns the URL of a path. It has no credentials: fetch rejects those, and a relative one inherits the page's.
+export const address = (path, parameters = {}) =>
+  new URL(`api/${path.map(encodeURIComponent).join("/")}${query(parameters)}`, location.origin + location.pathname);
+
 async function call(path, parameters, options, signal = AbortSignal.timeout(TIMEOUT_MS)) {
-  // fetch rejects an address with credentials, which a relative one inherits from the page's.
-  const url = new URL(`api/${path.map(encodeURIComponent).join("/")}${query(parameters)}`, location.origin + location.pathname);
   let response, text;
   try {
-    response = await fetch(url, { ...options, signal });
+    response = await fetch(address(path, parameters), { ...options, signal });
     text = await response.text();
   } catch {
     throw new Error("Sluice does not respond.");
@@ -21,7 +23,7 @@ async function call(path, parameters, options, signal = AbortSignal.timeout(TIME
   const isJSON = response.headers.get("Content-Type")?.startsWith("application/json");
   if (response.ok && isJSON) return JSON.parse(text);
   const { error, offline } = isJSON ? JSON.parse(text) : {};
-  throw Object.assign(new Error(error || `The request failed with HTTP status ${response.status}.`), { offline });
+  throw Object.assign(new Error(error || `The request failed with HTTP status ${response.status}.`), { offline, status: response.status });
 }
 
 // get and post take the segments of a path, and throw an Error whose message can be shown. A signal replaces the timeout.

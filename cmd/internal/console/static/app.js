@@ -10,6 +10,7 @@ import { edge, edges } from "./pages/edges.js";
 import { gaps } from "./pages/gaps.js";
 import { group, groups } from "./pages/groups.js";
 import { message } from "./pages/message.js";
+import { isSearch, search } from "./pages/messages.js";
 import { overview } from "./pages/overview.js";
 import { replicas } from "./pages/replicas.js";
 import { topic, topics } from "./pages/topics.js";
@@ -21,12 +22,13 @@ const TITLES = {
 };
 
 // A page's render function takes {node, summary, store, parameters, refresh} and returns its elements.
-// It is called again after every `polls` polls; never, if that is Infinity.
+// It is called again after every `polls` polls; never, if that is Infinity or the page shows a search, which may read many messages.
 const PAGES = new Map(Object.entries({
   overview: { render: overview, polls: 1 },
   topics: { render: topics },
   topic: { render: topic, parent: "topics" },
   message: { render: message, parent: "topics", polls: Infinity },
+  search: { render: search, parent: "topics" },
   groups: { render: groups },
   group: { render: group, parent: "groups" },
   "dead-letters": { render: deadLetters },
@@ -44,7 +46,7 @@ let node; // the response to GET node
 let summary; // the latest response to GET overview
 let pollsLeft = 0; // until the page is rendered again
 let latestRender = 0;
-let shown; // the page whose elements are in the document
+let shown; // the subject whose elements are in the document
 
 async function refresh() {
   if (!summary) return;
@@ -55,7 +57,7 @@ async function refresh() {
   showHeader();
   pollsLeft = Infinity;
   let content;
-  let polls = page.polls;
+  let polls = isSearch(parameters) ? Infinity : page.polls;
   try {
     content = await page.render({ node, summary, store, parameters, refresh });
   } catch (error) {
@@ -64,10 +66,11 @@ async function refresh() {
   }
   if (thisRender !== latestRender) return; // the user has moved on
   pollsLeft = polls;
-  if (page !== shown) {
+  const subject = href(current().page, { store, id: parameters.id, name: parameters.name });
+  if (subject !== shown) { // what was typed for one edge, topic or group must not reach another
     part("page").replaceChildren();
     scrollTo(0, 0);
-    shown = page;
+    shown = subject;
   }
   update(part("page"), content);
 }

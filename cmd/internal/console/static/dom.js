@@ -43,9 +43,10 @@ function patch(current, wanted) {
 }
 
 function patchAttributes(current, wanted) {
-  // A control follows the address, for example after "back", unless the user is typing in it.
+  // A control follows the address, for example after "back", unless the address follows what the user is typing in it.
   if (current.nodeName === "INPUT") {
-    if (current.defaultValue !== wanted.defaultValue && current !== document.activeElement) current.value = wanted.defaultValue;
+    const leads = current.oninput && current === document.activeElement;
+    if (current.defaultValue !== wanted.defaultValue && !leads) current.value = wanted.defaultValue;
     if (current.defaultChecked !== wanted.defaultChecked) current.checked = wanted.defaultChecked;
   }
   for (const name of current.getAttributeNames()) {

@@ -41,12 +41,15 @@ export function drain(ns) {
   return ns === 0 ? "caught up" : duration(Math.max(ns, 1e9));
 }
 
-// time shows an RFC 3339 time in the browser's zone.
+// time shows an RFC 3339 time in the browser's zone, which it names by its offset.
 export function time(text) {
   const t = new Date(text);
   if (!(t.getTime() > 0)) return UNKNOWN;
   const two = (n) => String(n).padStart(2, "0");
-  return `${t.getFullYear()}-${two(t.getMonth() + 1)}-${two(t.getDate())} ${two(t.getHours())}:${two(t.getMinutes())}:${two(t.getSeconds())}`;
+  const date = `${t.getFullYear()}-${two(t.getMonth() + 1)}-${two(t.getDate())}`;
+  const east = -t.getTimezoneOffset();
+  const zone = east === 0 ? "UTC" : `${east > 0 ? "+" : "-"}${two(Math.floor(Math.abs(east) / 60))}:${two(Math.abs(east) % 60)}`;
+  return `${date} ${two(t.getHours())}:${two(t.getMinutes())}:${two(t.getSeconds())} ${zone}`;
 }
 
 export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;

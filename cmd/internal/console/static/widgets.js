@@ -9,7 +9,7 @@ const FILTER_DELAY_MS = 200;
 
 const TONES = {
   good: ["ok", "online", "in sync", "serving", "following", "reachable", "leader", "done", "consumed"],
-  bad: ["refusing", "stuck", "offline", "stalled", "disk-full", "full", "refused", "quiet", "suspended", "stopped", "failed", "disconnected", "unreachable", "expired", "missed"],
+  bad: ["refusing", "stuck", "offline", "stalled", "disk-full", "full", "refused", "refused again", "quiet", "suspended", "stopped", "failed", "disconnected", "unreachable", "expired", "missed"],
   muted: ["unverified", "standby", "unreported", "follower", "replaced", "taken back", "stored"],
 };
 
@@ -36,10 +36,11 @@ export function tiles(...figures) {
       el("dd", {}, el("span", {}, value), detail && el("small", {}, detail)))));
 }
 
-// These describe the columns of a table. cell returns a row's content. Only text columns wrap.
+// These describe the columns of a table. cell returns a row's content. Only text and time columns wrap.
 export const column = (title, cell) => ({ title, cell });
 export const numberColumn = (title, cell) => ({ title, cell, class: "number" });
 export const textColumn = (title, cell) => ({ title, cell, class: "text" });
+export const timeColumn = (title, cell) => ({ title, cell, class: "time" });
 
 // table shows rows, or the text `empty` if there are none. False columns are left out.
 export function table(rows, columns, empty = "None.") {
@@ -50,6 +51,9 @@ export function table(rows, columns, empty = "None.") {
     el("thead", {}, el("tr", {}, columns.map((c) => el("th", { class: c.class, scope: "col" }, c.title)))),
     el("tbody", {}, rows.map((row) => el("tr", {}, columns.map((c) => cell(row, c)))))));
 }
+
+// cut says so if a list has fewer items than its total.
+export const cut = (shown, total) => shown < total && muted(`Only ${count(shown)} of ${count(total)} are shown.`);
 
 // listParameters returns the API's parameters for the page of a list that the address selects.
 export const listParameters = ({ q, offset, system }) => ({ q, offset, system, limit: PAGE_SIZE });
@@ -92,5 +96,5 @@ export function systemToggle(parameters, label) {
 // storeSwitch selects among the stores of a process that has several.
 export function storeSwitch({ node, store }) {
   return node.stores.length > 1 && node.stores.map((name) =>
-    el("a", { class: "button", href: changed({ store: name, offset: null }), "aria-current": name === store && "true" }, name));
+    el("a", { class: "button", href: changed({ store: name, offset: null, cursor: null }), "aria-current": name === store && "true" }, name));
 }

@@ -15,4 +15,6 @@ type Routes struct {
 	Gaps    func() streams.Gaps
 	// Lanes returns the forwarders of some topics, sorted by upstream.
 	Lanes func(topics []string) []routestatus.Lane
+	// OrderingKey returns the name of the property that has the ordering keys of a topic.
+	OrderingKey func(topic string) string
 }

@@ -6,32 +6,41 @@ import { plural, time, visible } from "../format.js";
 import { badge, code, column, muted, note, section, table, textColumn } from "../widgets.js";
 import { act, outcomeNote } from "./actions.js";
 
-let sending = false; // so that a double click sends one command
+// The idempotency keys of the commands whose sending has failed, by edge and content. The core may have stored them all the same.
+const unconfirmed = new Map();
+
+async function send(id, body, ttl) {
+  const content = JSON.stringify([id, body, ttl]);
+  const key = unconfirmed.get(content) ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
+  unconfirmed.set(content, key);
+  const { count } = await post(["commands", "send"], { body, ttl, key }, { id }).catch((error) => {
+    if (!(error.status < 500)) error.message += " The core may have stored it. Send it again: it is stored only once.";
+    throw error;
+  });
+  unconfirmed.delete(content);
+  return count > 0 ? "The core has stored the command." : "The core had already stored the command.";
+}
 
 function sendForm(id, refresh) {
-  const onsubmit = async (event) => {
+  const onsubmit = (event) => {
     event.preventDefault();
-    if (sending) return;
     const { body, ttl } = event.target.elements;
     const run = async () => {
-      await post(["commands", "send"], { body: body.value, ttl: ttl.value.trim() }, { id });
+      const text = await send(id, body.value, ttl.value.trim());
       body.value = "";
-      return "The core has stored the command.";
+      return text;
     };
-    sending = true;
-    await act({ verb: "send", edge: `${id}/commands`, run });
-    sending = false;
-    refresh();
+    act({ verb: "send", edge: `${id}/commands`, run, done: refresh });
   };
-  return el("form", { class: "bar", onsubmit },
-    el("input", { type: "text", name: "body", required: true, autocomplete: "off", placeholder: "Command", "aria-label": "Command" }),
+  return el("form", { class: "bar", autocomplete: "off", onsubmit },
+    el("input", { type: "text", name: "body", required: true, placeholder: "Command", "aria-label": "Command" }),
     el("input", { type: "text", name: "ttl", placeholder: "Time to live, such as 10m (optional)", "aria-label": "Time to live" }),
     el("button", {}, "Send"));
 }
 
 export async function commands(id, refresh) {
   const list = await get(["commands"], { id }).catch((error) => ({ error }));
-  if (list.error) return section("Commands", muted(`Cannot list them: ${visible(list.error.message)}`));
+  if (list.error) return section("Commands", muted(`Cannot list them: ${visible(list.error.message)}`), outcomeNote(`${id}/commands`));
   return section("Commands",
     list.cannot_send ? muted(`You cannot send one here: ${visible(list.cannot_send)}.`) : sendForm(id, refresh),
     outcomeNote(`${id}/commands`),
@@ -42,5 +51,6 @@ export async function commands(id, refresh) {
       column("State", (c) => badge(c.state)),
       textColumn("Body", (c) => code(c.body)),
       textColumn("Note", (c) => c.note),
-    ], "This broker has no commands for the edge."));
+    ], list.truncated ? "None of the core's newest commands is for this edge." : "This broker has no commands for the edge."),
+    list.truncated && muted("The core may have older commands than this list shows."));
 }

@@ -15,6 +15,7 @@ const ABSENT = ["disconnected", "stopped", "quiet"];
 // The commands that an edge's page replaces, and the labels of the buttons that lead there.
 const PAGE_COMMANDS = [[/'sluice dlq [^']*--edge /, "Show the dead letters"], [/'sluice status [^']*--edge /, "Show the live status"]];
 const PATTERNS_SHOWN = 3;
+const EVENTS_KEPT = 16;
 const SUMMARY_REUSE_MS = 10_000;
 
 const ago = (ns) => `${duration(ns)} ago`;
@@ -36,10 +37,14 @@ export function edgeAttention({ edges: all, attention: n, causes }) {
   return { tone: TONES[causes[0].level], text: `${count(n)} of ${plural(all, "edge")} ${need(n)}.` };
 }
 
+// asReported dates the sum of undelivered messages, which was fetched at a time. Some may have reached the core since.
+export const asReported = ({ undelivered, undelivered_age_ns: age, at = performance.now() }) =>
+  (undelivered > 0 ? `as reported up to ${ago(age + (performance.now() - at) * 1e6)}` : "as last reported");
+
 function attention(totals) {
   const { tone, text } = edgeAttention(totals);
   return totals.edges > 0 &&
-    note(tone, el("b", {}, text), " ", muted(`${plural(totals.undelivered, "message")} undelivered at the edges, as last reported.`));
+    note(tone, el("b", {}, text), " ", muted(`${plural(totals.undelivered, "message")} undelivered at the edges, ${asReported(totals)}.`));
 }
 
 const summary = { at: -Infinity };
@@ -49,7 +54,7 @@ const summary = { at: -Infinity };
 export async function fleetTotals() {
   if (performance.now() - summary.at > SUMMARY_REUSE_MS) {
     summary.at = performance.now();
-    const loaded = get(["edges"], { limit: 1 }).catch(() => ({})).then(({ totals }) => (summary.totals = totals));
+    const loaded = get(["edges"], { limit: 1 }).catch(() => ({})).then(({ totals }) => (summary.totals = totals && { ...totals, at: performance.now() }));
     summary.first ??= Promise.race([loaded, new Promise((resolve) => setTimeout(resolve, 500))]);
   }
   await summary.first;
@@ -120,7 +125,7 @@ export async function edges({ parameters }) {
     list(page, parameters, [
       textColumn("Edge", (e) => link(visible(e.id), "edge", { id: e.id })),
       { ...textColumn("Problem", firstProblem), class: "text problem" },
-      numberColumn("Undelivered", (e) => count(e.undelivered)),
+      numberColumn("Undelivered", (e) => [count(e.undelivered), e.undelivered > 0 && el("small", {}, ago(e.report_age_ns ?? 0))]),
       numberColumn("Volume", (e) => size(e.volume_bytes)),
       numberColumn("Last contact", (e) => ago(e.silent_ns)),
       column("State", (e) => stateBadge(e)),
@@ -167,7 +172,7 @@ export async function edge({ parameters, refresh }) {
     section("History", table(e.events, [
       column("Time", (event) => time(Date.parse(e.last_contact) + (e.silent_ns - event.age_ns) / 1e6)),
       textColumn("Event", (event) => visible(event.text)),
-    ], "Nothing has changed since this broker began to serve.")),
+    ], "Nothing has changed since this broker began to serve."), e.events?.length >= EVENTS_KEPT && muted("Older events are not kept.")),
   ];
 }
 

@@ -1,6 +1,8 @@
 import { get } from "../api.js";
-import { count, size, time, visible } from "../format.js";
-import { column, filter, heading, list, listParameters, muted, numberColumn, textColumn } from "../widgets.js";
+import { count, plural, size, time, visible } from "../format.js";
+import { column, filter, heading, link, list, listParameters, muted, numberColumn, textColumn } from "../widgets.js";
+
+const GAP_TOPIC = "SLUICE_GAPS";
 
 // In a gap record, an amount of 0 is unknown.
 const amount = (n, format) => (n > 0 ? format(n) : "unknown");
@@ -26,5 +28,7 @@ export async function gaps({ parameters }) {
       textColumn("Stored", (g) => g.stored_from && `${time(g.stored_from)} to ${time(g.stored_to)}`),
       textColumn("Missed by", missedBy),
     ], "No message has been dropped."),
+    page.older > 0 && muted(`This list and its filter leave out ${plural(page.older, "older record")}. See the topic `,
+      link(GAP_TOPIC, "topic", { name: GAP_TOPIC }), "."),
   ];
 }

@@ -1,9 +1,9 @@
 import { get } from "../api.js";
 import { el } from "../dom.js";
-import { count, statistic, time, visible } from "../format.js";
+import { count, duration, statistic, time, visible } from "../format.js";
 import {
-  bar, code, column, filter, heading, link, list, listParameters, muted, note, numberColumn, section, storeSwitch, systemToggle, table, textColumn,
-  tiles,
+  bar, code, column, cut, filter, heading, link, list, listParameters, muted, note, numberColumn, section, storeSwitch, systemToggle, table,
+  textColumn, tiles,
 } from "../widgets.js";
 
 const deadLetters = (store, { name, dead_letters: n }) => (n > 0 ? link(count(n), "topic", { store, name: `%DLQ%${name}` }) : count(n));
@@ -30,18 +30,19 @@ export async function group({ store, parameters }) {
   const unacknowledged = Object.entries(g.unacknowledged_by_topic).map(([topic, messages]) => ({ topic, messages }));
   return [
     heading(g.name, muted(`consumer group in the ${store}`)),
-    tiles(["Lag", count(g.lag)], ["Unacknowledged", count(g.unacknowledged)], ["Members", count(g.members)],
-      ["Topics", count(g.topics)], ["Dead letters", deadLetters(store, g)]),
+    tiles(["Lag", count(g.lag)], ["Oldest unread", duration(g.lag > 0 ? g.oldest_age_ns : null)], ["Unacknowledged", count(g.unacknowledged)],
+      ["Members", count(g.members)], ["Topics", count(g.topics)], ["Dead letters", deadLetters(store, g)]),
     el("section", { hidden: !g.dead_letters },
       note("", "To deliver the dead letters to this group again, run ", code(`sluice group dlq redeliver ${g.name}`), ".")),
     section("Members", table(g.clients, [
       textColumn("Client id", (c) => visible(c.id)),
       column("Address", (c) => c.address),
       column("Language", (c) => c.language),
-    ], "No consumer is connected.")),
-    section("Topics", table(g.by_topic, [topicColumn, numberColumn("Lag", (t) => count(t.lag))], "The group has no offsets.")),
+    ], "No consumer is connected."), cut(g.clients.length, g.members)),
+    section("Topics", table(g.by_topic, [topicColumn, numberColumn("Lag", (t) => count(t.lag))], "The group has no offsets."),
+      cut(g.by_topic.length, g.topics)),
     section("Unacknowledged messages", table(unacknowledged, [topicColumn, numberColumn("Messages", (t) => count(t.messages))],
-      "No gRPC or pop consumer has a message to acknowledge.")),
+      "No gRPC or pop consumer has a message to acknowledge."), cut(unacknowledged.reduce((sum, t) => sum + t.messages, 0), g.unacknowledged)),
     bar(el("h2", {}, "Queues"), filter(parameters, "Filter by topic")),
     list(g.queues, parameters, [
       topicColumn,

@@ -5,7 +5,7 @@ import { el } from "../dom.js";
 import { count, duration, plural, time, visible } from "../format.js";
 import { badge, bar, code, column, muted, note, section, table } from "../widgets.js";
 import { actionButton, outcomeNote } from "./actions.js";
-import { letterColumns, queued } from "./deadletters.js";
+import { announceRefusals, letterColumns, queued } from "./deadletters.js";
 import { downlinks, upstreams } from "./forwarding.js";
 import { problem } from "./problems.js";
 
@@ -36,6 +36,7 @@ async function load(live) {
   const { status, error } = await loading;
   if (live.loading !== loading || live !== visit) return;
   Object.assign(live, { status, error, at: Date.now(), loading: null });
+  if (status) announceRefusals(status.dead_letters.items ?? [], live.id);
   live.refresh();
 }
 
@@ -134,7 +135,7 @@ function deadLetters(e, live, mayChange) {
     error && note("warning", `Cannot list them: ${visible(error)}`),
     table(letters.items, [
       column("Id", (l) => `#${l.id}`),
-      ...letterColumns,
+      ...letterColumns(letters.items),
       column("", (l) => replayable(l) && change(live, "Replay", "replay", { ids: [l.id] }, null, queued)),
     ], letters.total > 0 ? "None can be shown." : "There are no dead letters."),
     omitted(letters, "dlq list", e));

@@ -3,7 +3,7 @@
 import { el } from "../dom.js";
 import { count, duration, plural, size, usage, visible } from "../format.js";
 import { badge, link, section } from "../widgets.js";
-import { edgeAttention, fleetTotals } from "./edges.js";
+import { asReported, edgeAttention, fleetTotals } from "./edges.js";
 
 // step shows a place with its main figure. False details are left out.
 function step(title, tone, figure, unit, ...details) {
@@ -15,10 +15,11 @@ function step(title, tone, figure, unit, ...details) {
 
 function edges(totals) {
   const { tone, text } = edgeAttention(totals);
-  return step(["Edges"], tone, count(totals.undelivered), "waiting, as last reported",
+  return step(["Edges"], tone, count(totals.undelivered), `waiting, ${asReported(totals)}`,
+    totals.undelivered > 0 && "Those that have arrived since then count at the core too.",
     [text, " ", link("Show edges", "edges")],
     totals.unreported > 0 && `Without ${plural(totals.unreported, "edge")} of which this broker has no report.`,
-    totals.causes.length > 0 && totals.causes.slice(0, 3).map((c) => `${c.code} ${count(c.edges)}`).join(", "));
+    totals.causes.length > 0 && totals.causes.slice(0, 3).map((c) => `${c.code} ${count(c.edges)}`).join(", ") + (totals.causes.length > 3 ? ", …" : ""));
 }
 
 function core(b, problems) {
