@@ -39,7 +39,7 @@ type browser struct {
 func newBrowser(t *testing.T) *browser {
 	t.Helper()
 	allocator, release := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.NoSandbox, chromedp.StartTimeout(hangTimeout), chromedp.Flag("no-proxy-server", true),
+		chromedp.NoSandbox, chromedp.StartTimeout(hangTimeout), chromedp.Flag("no-proxy-server", true), chromedp.Flag("ignore-certificate-errors", true),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	ctx, cancel := chromedp.NewContext(allocator)
 	b := &browser{t: t, ctx: ctx, dialogs: make(chan string, 16)}
@@ -145,10 +145,10 @@ func (b *browser) seeRows(n int) {
 	b.until(fmt.Sprintf(`document.querySelector("tbody")?.rows.length === %d`, n))
 }
 
-// click waits for the first link or button with a text, and clicks it.
+// click waits for the first link or enabled button with a text, and clicks it.
 func (b *browser) click(text string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf(`(e => (e?.click(), e))([...document.querySelectorAll("a[href], button, label")].find(e => e.innerText.trim() === %q))`, text))
+	b.until(fmt.Sprintf(`(e => (e?.click(), e))([...document.querySelectorAll("a[href], button, label")].find(e => e.innerText.trim() === %q && !e.disabled))`, text))
 }
 
 // clickFirstRow follows the first link in the page's first table.

@@ -27,13 +27,13 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// A securedCore enrolls edges, and rejects messages of more than 1 KiB.
+// A securedCore enrolls edges, and by default rejects messages of more than 1 KiB.
 type securedCore struct {
 	*core
 	authority *enroll.Authority
 }
 
-func startSecuredCore(t *testing.T) securedCore {
+func startSecuredCore(t *testing.T, settings ...string) securedCore {
 	t.Helper()
 	authority, err := enroll.NewAuthority()
 	must(t, err)
@@ -42,7 +42,7 @@ func startSecuredCore(t *testing.T) securedCore {
 	c := newCore(t)
 	c.settings = append(c.settings, "gateway.listen="+harness.FreeAddr(t), "gateway.authority="+file,
 		"access={authentication: true, authorization: true, admin: {user: root, password: root-secret}}")
-	c.start(t, "broker.max_message=1KiB")
+	c.start(t, append([]string{"broker.max_message=1KiB"}, settings...)...)
 	must(t, c.Broker().Topics().Update(topics.ReadWrite("commands", 1)))
 	return securedCore{c, authority}
 }
@@ -51,17 +51,24 @@ func (c securedCore) page(name string) string {
 	return strings.Replace(c.console(), "//", "//root:root-secret@", 1) + "#/" + name
 }
 
-// troubledEdge starts an edge that has lost a state file and has three dead letters.
-func (c securedCore) troubledEdge(t *testing.T, id string, mode fleet.Mode) edge {
+// edgeOptions returns those of an edge that enrolls, and takes commands.
+func (c securedCore) edgeOptions(t *testing.T, dir, id string, mode fleet.Mode) nodetest.ProcessOptions {
 	t.Helper()
 	token, err := c.authority.NewToken(enroll.Claims{
 		Addresses: []string{c.Addr(nodetest.Gateway)}, Edge: id, Uses: 1, Expires: time.Now().Add(time.Hour).Unix(), Send: []string{"*"}, Receive: []string{"commands"},
 	})
 	must(t, err)
-	dir := t.TempDir()
-	options := nodetest.Options(nil, dir, "roles=sidecar", "reload={watch: false, window: 1s}", "sidecar.remote="+string(mode),
+	return nodetest.Options(nil, dir, "roles=sidecar", "reload={watch: false, window: 1s}", "sidecar.remote="+string(mode),
+		"sidecar.max_message=4MiB", "sidecar.store.segment=64MiB",
 		"sidecar.inputs.rocketmq.listen=127.0.0.1:0", "sidecar.inputs.http.listen=127.0.0.1:0", "sidecar.downlinks.commands={upstream: core, from: commands}",
 		"sidecar.upstreams.core.token="+token.Text(), "sidecar.upstreams.core.backoff={min: 50ms, max: 200ms}")
+}
+
+// troubledEdge starts an edge that has lost a state file and has three dead letters.
+func (c securedCore) troubledEdge(t *testing.T, id string, mode fleet.Mode) edge {
+	t.Helper()
+	dir := t.TempDir()
+	options := c.edgeOptions(t, dir, id, mode)
 	nodetest.StartWith(t, options).Stop()
 	offsets := filepath.Join(dir, "sidecar", "config", "consumerOffset.json")
 	copies, err := filepath.Glob(offsets + "?*")

@@ -74,6 +74,7 @@ type line struct {
 	Body       string            `json:"body,omitempty"`
 	Binary     []byte            `json:"body_base64,omitempty"`
 	Key        string            `json:"key,omitempty"`
+	Ordering   string            `json:"ordering_key,omitempty"`
 	Tag        string            `json:"tag,omitempty"`
 	Properties map[string]string `json:"properties,omitempty"`
 }

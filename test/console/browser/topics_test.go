@@ -133,6 +133,7 @@ func TestGroupShowsLagMembersAndDeadLetters(t *testing.T) {
 	edge.send(t, "orders", readings(12)...)
 	b.seeFigure("Members", "0")
 	b.seeFigure("Lag", "12")
+	b.seeFigure("Oldest unread", `[1-9]\w+`)
 	b.click("Groups")
 	b.see("tbody", `^billing 12 0 0 \d 1`)
 	b.checkLayout("groups")
