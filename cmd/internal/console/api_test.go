@@ -130,6 +130,7 @@ func TestBodiesAndSearch(t *testing.T) {
 	must(t, err)
 	keyed := textIn(0, "keyed")
 	keyed.SetProperty(message.PropertyKeys, "order-1")
+	keyed.BornTimestamp = time.Date(2020, 1, 3, 8, 0, 0, 0, time.UTC).UnixMilli()
 	v.put("demo", keyed, textIn(0, "\xff\x00"), message.Message{Body: packed, SysFlag: message.Compressed | message.CompressionZlib}, keyed)
 	v.put("other", textIn(0, "other"))
 	const messages = "broker/topics/demo/messages"
@@ -145,7 +146,7 @@ func TestBodiesAndSearch(t *testing.T) {
 	if len(found) != 2 || found[0].Offset != 3 {
 		t.Fatalf("found %+v", found)
 	}
-	v.expect(api+messages+"?key="+found[0].ID, "", http.StatusOK, `"offset":3`)
+	v.expect(api+messages+"?key="+found[0].ID, "", http.StatusOK, `"offset":3`, `"time":"2020-01-03T08:00:00Z"`)
 	v.expect(api+messages+"?key=absent", "", http.StatusOK, `"items":[]`)
 	var offsetID string
 	_, err = v.node.Broker().Queries().Visit("demo", query.Location{}, func(m *message.Message) { offsetID = message.OffsetID(m.StoreHost, m.PhysicalOffset) })
