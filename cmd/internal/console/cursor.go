@@ -8,9 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-
-	"github.com/sluicemq/sluice/broker/query"
-	"github.com/sluicemq/sluice/broker/topics"
 )
 
 // encodeCursor encodes an offset for each queue as varints in base64.
@@ -27,15 +24,14 @@ func cursorIn(topic string, ends []int64) string { return encodeCursor(ends) + "
 
 // startIn returns, for each queue of a topic, the offset below which the requested page lies. It returns nil if the
 // request's cursor has passed the topic.
-func startIn(r *request, topic *topics.Topic) ([]int64, error) {
-	queues := int(query.QueueCount(topic))
+func startIn(r *request, topic string, queues int) ([]int64, error) {
 	only, err := r.number("queue", -1, 0, queues-1)
 	offsets, from, _ := strings.Cut(r.params.Get("cursor"), ".")
-	if err != nil || topic.Name < from {
+	if err != nil || topic < from {
 		return nil, err
 	}
 	ends := slices.Repeat([]int64{math.MaxInt64}, queues)
-	if offsets != "" && cmp.Or(from, topic.Name) == topic.Name {
+	if offsets != "" && cmp.Or(from, topic) == topic {
 		if ends, err = decodeCursor(offsets, queues); err != nil {
 			return nil, err
 		}

@@ -30,6 +30,7 @@ type search struct {
 	permit    access.Permit
 	key, edge string           // either may be ""
 	named     *message.Message // the one whose offset id the key is, or nil
+	queues    map[string]int32 // by topic; a key is also sought in the queues that a topic has had before it was reduced
 	limit     int
 	page      Messages
 }
@@ -46,7 +47,12 @@ func findMessages(r *request, s store, list []*topics.Topic) (Messages, error) {
 		return Messages{}, err
 	}
 	q := &search{store: s, request: r, permit: r.permit(), key: r.params.Get("key"), edge: r.params.Get("edge"), limit: limit}
-	q.named = s.messageOfOffsetID(q.key)
+	if q.key != "" {
+		q.named, q.queues = s.messageOfOffsetID(q.key), map[string]int32{}
+		for queue := range s.Spool.Queues() {
+			q.queues[queue.Topic()] = max(q.queues[queue.Topic()], queue.ID()+1)
+		}
+	}
 	if q.key != "" && scanOnly == 0 {
 		q.page = Messages{Indexed: true}
 		if err := q.pass(list, q.lookUp); err != nil || len(q.page.Items) > 0 {
@@ -63,7 +69,7 @@ func (q *search) pass(list []*topics.Topic, step searchStep) error {
 	ctx, cancel := context.WithTimeout(q.request.Context(), maxPassTime)
 	defer cancel()
 	for _, topic := range list {
-		ends, err := startIn(q.request, topic)
+		ends, err := startIn(q.request, topic.Name, int(max(query.QueueCount(topic), q.queues[topic.Name])))
 		if ends != nil {
 			ends, err = step(ctx, topic.Name, ends)
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sluicemq/sluice/broker/topics"
 	"github.com/sluicemq/sluice/cmd/internal/console"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -40,6 +41,7 @@ func TestASearchContinuesToTheEndOfAllTopics(t *testing.T) {
 			}
 		}
 		slices.Reverse(want)
+		must(t, v.node.Broker().Topics().Update(topics.ReadWrite("b", 1))) // its former queues keep their messages
 		for _, limit := range []string{"7", "200"} {
 			if got, _ := searchAll(v, "broker/messages?key=door&limit="+limit); !slices.Equal(got, want) {
 				t.Errorf("index %s, limit %s: got %v", index, limit, got)
