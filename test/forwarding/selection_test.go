@@ -75,7 +75,7 @@ func withClockedEdge(t *testing.T, k kind, test func(*clockedEdge)) {
 func TestReplayOfAPeriodSurvivesARestartAndPrecedesNewMessages(t *testing.T) {
 	fixture.Slow(t)
 	for _, k := range kinds {
-		if k.modelOnly || k.name == "postgres" {
+		if k.modelOnly || k.name == "postgres" || k.name == "directory" { // both keep what they have already
 			continue
 		}
 		t.Run(k.name, func(t *testing.T) {
@@ -96,7 +96,7 @@ func TestReplayOfAPeriodSurvivesARestartAndPrecedesNewMessages(t *testing.T) {
 				for _, r := range stored {
 					order = append(order, string(r.body))
 				}
-				if got := strings.Join(order, " "); k.keepsOrder && !k.bodiesOnly && got != "before p q until p q new p q" {
+				if got := strings.Join(order, " "); k.keepsOrder && got != "before p q until p q new p q" {
 					t.Errorf("the order is %s", got)
 				}
 			})

@@ -129,7 +129,7 @@ func (o operator) search() {
 	o.see("tbody", " doors shop-1 "+body)
 	o.checkLayout("search-all")
 	o.fill("key", "absent"+kb.Enter)
-	o.seeText("No message in the topics that you may read has this key or id.")
+	o.seeText("No message in the topics that you may read has this key or id")
 }
 
 func (o operator) openLargeBody() {

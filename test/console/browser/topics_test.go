@@ -40,7 +40,7 @@ func TestMessagesAreBrowsedAndFoundByKey(t *testing.T) {
 	b.checkLayout("message")
 
 	b.open(edge.console() + "#/topic?name=readings&key=absent")
-	b.seeText("No message has this key or id.")
+	b.seeText("No message has this key or id")
 	b.open(edge.console() + "#/topic?name=misspelt")
 	b.see(".note.bad", "misspelt")
 }

@@ -41,7 +41,7 @@ export async function messages(view) {
   const form = searchForm(view, (typed) => changed({ ...typed, ...FROM_NEWEST }));
   return el("section", { "aria-label": "Messages" },
     bar(el("h2", {}, key ? "Search results" : `Messages${queue ? ` in queue ${queue}` : ""}`), form),
-    found.error ? note("bad", visible(found.error.message)) : table(found.items, columns(store, name, found.items), whyEmpty(parameters, found)),
+    found.error ? note("bad", visible(found.error.message)) : table(found.items, columns(store, name, found.items), whyEmpty(store, parameters, found)),
     bar(
       step("Newest", Boolean((name && key) || queue || cursor) && { ...FROM_NEWEST, ...(name && { key: null }) }),
       step(isSearch(parameters) ? "Search further" : "Older", Boolean(found.cursor) && { cursor: found.cursor, scan: key && !found.indexed ? 1 : null }),
@@ -56,11 +56,12 @@ function extent(topic, { indexed, cursor, read, read_back_to: backTo }) {
   return `The search has stopped after ${plural(read, "message")}${topic && backTo ? `, at one stored ${time(backTo)}` : ""}.`;
 }
 
-function whyEmpty({ name, key, edge, cursor }, found) {
+function whyEmpty(store, { name, key, edge, cursor }, found) {
+  const here = store === "broker" ? " in this broker group" : ""; // each has a console of its own
   if (found.cursor) return "Nothing found so far.";
   if (cursor) return "Nothing further was found.";
-  if (key) return `No message${edge ? " of this edge" : ""}${name ? "" : " in the topics that you may read"} has this key or id.`;
-  return edge ? "No messages of this edge." : "No messages.";
+  if (key) return `No message${edge ? " of this edge" : ""}${name ? "" : " in the topics that you may read"} has this key or id${here}.`;
+  return edge ? `No messages of this edge${here}.` : "No messages.";
 }
 
 function columns(store, topic, items) {
