@@ -77,6 +77,9 @@ const (
 // The function must not read messages, append, or wait for a save.
 func (s *Spool) KeepFor(consumers func() []Unread) { s.retention.KeepFor(consumers) }
 
+// KeepForReplays is KeepFor for a second function, which tells what replays have yet to read.
+func (s *Spool) KeepForReplays(replays func() []Unread) { s.retention.KeepForReplays(replays) }
+
 // IsCore returns Options.Core.
 func (s *Spool) IsCore() bool { return s.o.Core }
 

@@ -101,7 +101,7 @@ func (p *routeProof) lookUp(ctx context.Context, all []lookedUp, s *survey, inPa
 		batch, batchBytes = batch[:0], 0
 		return err
 	}
-	err = s.Each(ctx, s.from, s.to, func(ms []message.Message, _, _ int64) error {
+	err = s.eachMarked(ctx, func(ms []message.Message, _, _ int64) error {
 		for _, m := range ms {
 			if p.course.Wants(&m) && inPass(&m) {
 				m.Body, m.Properties = slices.Clone(m.Body), slices.Clone(m.Properties)

@@ -154,7 +154,9 @@ func (p *routeProof) survey(ctx context.Context, c spool.CursorInfo) (*survey, e
 			case bytes.HasPrefix(m.Properties, streams.UnchangedMark):
 				p.legOf(s, m).Counts[edge.Unchanged]++
 			case !p.course.Wants(m):
-				p.legOf(s, m).Counts[edge.Filtered]++
+				if _, _, isCopy := forward.ReplayStamp(m.Properties); !isCopy {
+					p.legOf(s, m).Counts[edge.Filtered]++
+				}
 			default:
 				if s.messages++; s.messages == 1 {
 					s.from = m.QueueOffset
@@ -165,6 +167,27 @@ func (p *routeProof) survey(ctx context.Context, c spool.CursorInfo) (*survey, e
 		}
 		return nil
 	})
+}
+
+// eachMarked is Each for the offsets that the survey has marked. It reads others only where they lie close to those.
+func (s *survey) eachMarked(ctx context.Context, visit func([]message.Message, int64, int64) error) error {
+	const near = 16
+	for from := s.from; from < s.to; from++ {
+		if !s.has(from) {
+			continue
+		}
+		last := from
+		for next := from + 1; next < min(s.to, last+near); next++ {
+			if s.has(next) {
+				last = next
+			}
+		}
+		if err := s.Each(ctx, from, last+1, visit); err != nil {
+			return err
+		}
+		from = last
+	}
+	return nil
 }
 
 // describe returns a function for Leg.note.
@@ -202,6 +225,9 @@ func (p *routeProof) compareRuns(ctx context.Context, surveys []*survey) error {
 			lane.Note(offset, edge.Pending)
 		}
 		for _, problem := range p.router.Edge.Reconcile(ctx, lane, lane.Settled-s.from).Problems {
+			if (*p.router.features.Load())[l.Upstream].Tally == nil {
+				problem = "only a Sluice core or a PostgreSQL table can be asked what it has"
+			}
 			p.problemf("%s", problem)
 		}
 	}
@@ -231,7 +257,7 @@ func (p *routeProof) noteDeletions(surveys []*survey) error {
 		}
 	}
 	if !deleted.IsZero() && !p.ask.Since.After(deleted) {
-		p.problemf("messages until %s are deleted here, and cannot be compared", deleted.UTC().Format(time.RFC3339))
+		p.problemf("messages from before %s may have been deleted here, and cannot be compared", deleted.UTC().Format(time.RFC3339))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package landing
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"time"
@@ -26,11 +27,12 @@ func (t *Table) Tally(ctx context.Context, id ID, h *protocol.TallyLandedRequest
 		return tally, err
 	}
 	q := sp.LookupQueue([]byte(h.Topic), h.QueueID)
+	name := []byte(id.String())
 	var records spool.Records
 	for began := time.Now(); len(tally.Runs) < maxTallyRuns && time.Since(began) < maxTallyTime; {
 		read := sp.Read(q, tally.Next, spool.Limit{Messages: 1024, Bytes: 1 << 20}, nil, &records)
 		records.Each(func(record []byte) bool {
-			if v, err := message.ViewOf(record); err == nil {
+			if v, err := message.ViewOf(record); err == nil && bytes.Contains(v.Properties(), name) { // most are of other edges
 				if m, _, ok := markOf(v.Properties()); ok && m.Cursor == id && m.Sequence >= h.From && m.Sequence < h.To {
 					tally.Runs = extend(tally.Runs, m, v.BodyCRC(), h.Singly)
 				}

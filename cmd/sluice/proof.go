@@ -24,6 +24,7 @@ type proof struct {
 	Legs     []hostLeg `json:"legs"`
 	Problems []string  `json:"problems,omitempty"` // what could not be asked
 	Repairs  []string  `json:"repairs,omitempty"`  // commands
+	Unrouted []string  `json:"unrouted,omitempty"` // topics whose comparison ends at the core
 }
 
 // A hostLeg is a leg with its start.
@@ -75,7 +76,9 @@ func (p *proof) planRepairs(cmd *cobra.Command) {
 	if !p.Since.IsZero() {
 		period = " --since " + p.Since.Format(time.RFC3339Nano)
 	}
-	period += " --until " + cmp.Or(p.Until, time.Now().UTC().Truncate(time.Second)).Format(time.RFC3339Nano)
+	if !p.Until.IsZero() {
+		period += " --until " + p.Until.Format(time.RFC3339Nano)
+	}
 	for _, l := range p.Legs {
 		where := " --topic " + shell.Quote(l.Topic) + process
 		if l.Remote {
@@ -83,9 +86,9 @@ func (p *proof) planRepairs(cmd *cobra.Command) {
 		}
 		// The spool may still have the message of a dead letter that was dropped.
 		if l.Counts[edge.Missing]+l.Counts[edge.Earlier] > 0 || l.Table && l.Counts[edge.Dropped] > 0 {
-			origin := ""
-			if l.Origin != "" {
-				origin = " --origin " + shell.Quote(l.Origin)
+			origin := cmp.Or(l.Origin, p.Origin)
+			if origin != "" {
+				origin = " --origin " + shell.Quote(origin)
 			}
 			p.Repairs = append(p.Repairs, "sluice upstream replay "+shell.Quote(l.Upstream)+origin+period+where)
 		}
@@ -102,6 +105,9 @@ func printProof(out io.Writer, p *proof) error {
 		for _, v := range slices.Sorted(maps.Keys(l.Counts)) {
 			result = append(result, fmt.Sprintf("%d %s", l.Counts[v], v))
 		}
+		if len(l.Problems) > 0 {
+			result = append(result, "incomplete")
+		}
 		origin := cmp.Or(l.Origin, "all")
 		if l.Origin == "" && l.Host != coreHost {
 			origin = l.Host
@@ -117,7 +123,7 @@ func printProof(out io.Writer, p *proof) error {
 			fmt.Fprintf(&details, "%s: %s: %s %s\n", leg, printable(string(e.Verdict)), e.Time.UTC().Format("2006-01-02T15:04:05.000Z"), printable(e.ID))
 		}
 		if more := l.Count(edge.Verdict.Failed) - int64(len(l.Examples)); more > 0 {
-			fmt.Fprintf(&details, "%s: %d more are not listed\n", leg, more)
+			fmt.Fprintf(&details, "%s: %d are not listed by id\n", leg, more)
 		}
 		for _, problem := range l.Problems {
 			fmt.Fprintf(&details, "%s: %s\n", leg, printable(oneLine(problem)))
@@ -125,6 +131,9 @@ func printProof(out io.Writer, p *proof) error {
 	}
 	for _, problem := range p.Problems {
 		fmt.Fprintln(&details, printable(oneLine(problem)))
+	}
+	if len(p.Unrouted) > 0 {
+		fmt.Fprintln(&details, "checked only as far as the core, where no chosen route forwards them:", printable(strings.Join(p.Unrouted, ", ")))
 	}
 	if len(p.Repairs) > 0 {
 		fmt.Fprintln(&details, "To repair, run:")

@@ -30,7 +30,8 @@ counts and hashes of ranges. Both sides read the topics; nothing is changed.
 
 --since and --until select a period by the time when messages were born at their site, and --origin selects the site.
 PostgreSQL tables are then compared too. At a core, the command checks the whole way: each edge against the core, and
-all broker groups against their upstreams. It names the messages that are wrong, and prints the replay that repairs them.
+all broker groups against their upstreams, with the core's names in --topic and --upstream.
+It names the messages that are wrong, and prints the replay that repairs them.
 
 Exit codes: 0 every message is upstream once or accounted for; 1 some are missing, duplicated or different,
 or the process does not respond; 2 wrong arguments; 3 no difference, but not all could be checked.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
@@ -39,30 +40,32 @@ func reconcileSelection(cmd *cobra.Command, ctl *controlFlags, ask upstream.Reco
 	case err != nil:
 		p.Problems = append(p.Problems, err.Error())
 	case len(p.Legs)+len(p.Problems) == 0:
-		p.Problems = append(p.Problems, "no route has that upstream and topic; 'sluice status' shows the routes")
+		p.Problems = append(p.Problems, "no route has that upstream and topic; at a core, --topic takes the core's name for it")
 	}
 	return p, nil
 }
 
 // askFleet asks the edges, and then the brokers. In that order, a message that moves meanwhile is seen by both or is pending.
 func (p *proof) askFleet(ctx context.Context, cmd *cobra.Command, c *client.Client, ask upstream.ReconcileRequest) error {
-	sites := []string{ask.Origin}
-	if ask.Origin == "" {
-		listed, _, err := listEdges(ctx, c, &where{})
-		if err != nil {
-			return err
-		}
-		sites = nil
-		for _, e := range slices.DeleteFunc(listed, func(e fleet.Edge) bool { return e.Revoked }) {
+	listed, responded, err := listEdges(ctx, c, &where{})
+	if responded == 0 { // callBrokers reports a part that has failed
+		return err
+	}
+	var sites []string
+	for _, e := range fleet.Triage(listed) {
+		if e.ID == ask.Origin || ask.Origin == "" && !e.Revoked {
 			sites = append(sites, e.ID)
+			p.checkHistory(&e)
 		}
-		slices.Sort(sites)
+	}
+	if slices.Sort(sites); len(sites) == 0 && ask.Origin != "" {
+		sites = []string{ask.Origin}
 	}
 	failures := p.askEdges(ctx, cmd, c, sites, ask)
 
 	var brokers []string
 	edgeLegs := len(p.Legs)
-	err := callBrokers(ctx, c, "/v1/reconcile", ask, func(r upstream.Reconciliation, err error) error {
+	err = callBrokers(ctx, c, "/v1/reconcile", ask, func(r upstream.Reconciliation, err error) error {
 		brokers = append(brokers, r.Edge)
 		p.add(coreHost, false, r.Legs)
 		return err
@@ -78,6 +81,12 @@ func (p *proof) askFleet(ctx context.Context, cmd *cobra.Command, c *client.Clie
 	for _, l := range p.Legs[edgeLegs:] {
 		if l.Origin != "" && failures[l.Origin] == nil && !slices.Contains(brokers, l.Origin) {
 			p.checkCoverage(&l, slices.Contains(sites, l.Origin))
+		}
+	}
+	for _, l := range p.Legs[:edgeLegs] {
+		routed := slices.ContainsFunc(p.Legs[edgeLegs:], func(o hostLeg) bool { return o.Topic == l.UpstreamTopic })
+		if !routed && err == nil && !slices.Contains(p.Unrouted, l.UpstreamTopic) {
+			p.Unrouted = append(p.Unrouted, l.UpstreamTopic)
 		}
 	}
 	return err
@@ -113,6 +122,21 @@ func (p *proof) askEdges(ctx context.Context, cmd *cobra.Command, c *client.Clie
 	return failures
 }
 
+// checkHistory reports what the core knows against an edge's own account of a period.
+func (p *proof) checkHistory(e *fleet.Assessment) {
+	if !p.HasPeriod() {
+		return
+	}
+	if e.RollbackAge > 0 && time.Since(p.Since) > e.RollbackAge {
+		p.Problems = append(p.Problems, fmt.Sprintf("edge %s was found rolled back %s ago, and may have lost unsent messages", e.ID, fleet.FormatAge(e.RollbackAge)))
+	}
+	for _, problem := range e.Problems {
+		if slices.Contains([]string{"store-replaced", "clock-wrong", "timestamps-wrong"}, problem.Code) {
+			p.Problems = append(p.Problems, fmt.Sprintf("edge %s reports %s, so it may not know all messages of the period; see 'sluice edge status %[1]s'", e.ID, problem.Code))
+		}
+	}
+}
+
 // checkCoverage reports it if the core has messages of an origin that no edge has answered for. Others like them may be lost.
 func (p *proof) checkCoverage(atCore *hostLeg, asked bool) {
 	if !asked {
@@ -128,8 +152,8 @@ func (p *proof) checkCoverage(atCore *hostLeg, asked bool) {
 			known += l.Count(func(edge.Verdict) bool { return true })
 		}
 	}
-	// The core's log can have a filtered message several times.
-	if found := atCore.Count(func(v edge.Verdict) bool { return v != edge.Doubled && v != edge.Filtered }); found > known {
+	// Only the comparison with a table counts the copies of a message once.
+	if found := atCore.Count(func(v edge.Verdict) bool { return v != edge.Doubled }); atCore.Table && found > known {
 		p.problemOnce(fmt.Sprintf("edge %s knows %d of the %d messages that the core has in %s; its store was replaced or restored, or the period is not over",
 			atCore.Origin, known, found, atCore.Topic))
 	}

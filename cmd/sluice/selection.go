@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,7 +45,9 @@ func (f *selectionFlags) selection(cmd *cobra.Command) (s lanes.Selection, _ err
 			return s, usagef("--%s is empty", name)
 		}
 	}
-	s.Origin = f.origin
+	if s.Origin = f.origin; strings.Contains(s.Origin, "*") {
+		return s, usagef("--origin takes one edge's id; leave it out for all")
+	}
 	if f.since.text != "" {
 		if f.since.isZero() || f.since.UnixMilli() >= time.Now().UnixMilli() {
 			return s, usagef("--since %s is not in the past", f.since.text)

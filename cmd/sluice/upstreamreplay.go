@@ -53,7 +53,9 @@ until the replay is done.`,
 			return err
 		}
 		text := "%s will be sent to %s again; 'sluice upstream drain %[2]s' waits for them"
-		if outcome.Table {
+		if outcome.Messages == 0 && selects(cmd) {
+			text = "%s for %s: none that is stored and forwarded has that origin, topic and period"
+		} else if outcome.Table {
 			text = "%s will be compared with %s, which gets the rows that it lacks; 'sluice upstream drain %[2]s' waits for that"
 		}
 		return errors.Join(err, printOutcome(cmd, *asJSON, upstreamOutcome{args[0], outcome.Messages}, text, messageCount(outcome.Messages), args[0]))

@@ -44,7 +44,7 @@ func setterOf[T string | []byte](name T) setter {
 	switch string(name) {
 	case propertyTTL, propertySubject:
 		return byProducer
-	case cargo.PropertyEdge, cargo.PropertyReplay, propertyVia, propertyNotice, propertyOrigin, duetime.PropertyLevel:
+	case cargo.PropertyEdge, propertyVia, propertyNotice, propertyOrigin, duetime.PropertyLevel:
 		return byPeer
 	case origin.PropertyFrom, expiry.PropertyFetched, tracking.Property, propertyLocal, cargo.PropertyMark:
 		return byThisSidecar

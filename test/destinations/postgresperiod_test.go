@@ -91,7 +91,7 @@ func TestPostgresPeriodIsProvedAndRepaired(t *testing.T) {
 	const damage = `DELETE FROM readings WHERE origin = 'shop-1' AND ((body->>'n')::int % 100 = 0 OR raw_body = 'one' OR seq = (SELECT min(seq) FROM readings WHERE id = 'a'))`
 	for _, flags := range []string{"core --edge shop-1", "core --edge shop-1 --until last", "db", "db --origin shop-1", "core --edge shop-1"} {
 		f.db.SQL(damage)
-		f.reconcile("--origin shop-1", 1, `2972 equal, 32 missing`, `12 more are not listed`)
+		f.reconcile("--origin shop-1", 1, `2972 equal, 32 missing`, `12 are not listed`)
 		f.reconcile("--origin shop-2", 0)
 		f.replay(one, flags, 3014)
 		f.reconcile("--origin shop-1", 0, `db +3004 equal`)
@@ -105,6 +105,73 @@ func TestPostgresPeriodIsProvedAndRepaired(t *testing.T) {
 	f.command(strings.Fields(regexp.MustCompile(`sluice (upstream replay .*)`).FindStringSubmatch(out)[1])...)
 	f.replay(two, "core --edge shop-2", 3015)
 	f.reconcile("--origin shop-2", 1, `1 different, 1 doubled, 9 equal\n`)
+}
+
+func TestPostgresReplayOfAnEdgeWaitsForTheRightToLookUp(t *testing.T) {
+	t.Parallel()
+	f := startFleet(t)
+	s := f.join("shop-1", "")
+	s.send("readings", "", 0, 5, jsonReading)
+	f.awaitDrained()
+	f.db.SQL(`ALTER TABLE readings RENAME origin TO hidden`) // fails the look-up as a missing right does
+	f.command("upstream", "replay", "core", "--edge", "shop-1", "--since", f.since)
+	fixture.Eventually(t, func() error {
+		if status := f.forwarding(); !status.offlineFor("cannot look up rows") {
+			return fmt.Errorf("%+v", status)
+		}
+		return nil
+	})
+	f.db.SQL(`ALTER TABLE readings RENAME hidden TO origin`)
+	f.replay(s, "core --edge shop-1", 5)
+}
+
+func TestPostgresPeriodOfARestoredEdgeIsNoProof(t *testing.T) {
+	t.Parallel()
+	f := startFleet(t)
+	s := f.join("shop-1", "")
+	s.send("readings", "", 0, 5, jsonReading)
+	s.Stop()
+	restore := s.backUp()
+	s.start()
+	s.send("readings", "", 5, 10, jsonReading)
+	restore()
+	s.send("readings", "", 10, 11, jsonReading)
+	f.awaitDrained()
+	f.reconcile("--origin shop-1", 3, `of the 11 messages`)
+}
+
+func TestPostgresPeriodOfTwoBrokerGroups(t *testing.T) {
+	t.Parallel()
+	f := &fleet{db: postgres.Start(t), since: "1h"}
+	upstreams := `upstreams: {db: ` + tableAt(f.db, "readings") + `}`
+	f.core = startCore(t, upstreams)
+	second := newHost(t)
+	second.write(fmt.Sprintf(`roles: [broker], broker: {name: broker-b, listen: %q, namesrv: [%q], vip_channel: false, %s}`, harness.FreeAddrTB(t), f.namesrv, upstreams))
+	second.start()
+	for _, broker := range []string{"broker-a", "broker-b"} {
+		fixture.Eventually(t, func() error {
+			return exec.Command(harness.Binary(), "topic", "create", "readings", "--queues", "1", "--broker", broker, "-c", f.file).Run()
+		})
+	}
+	s := f.startShop("shop-1")
+	for key := range 20 {
+		s.send("readings", fmt.Sprint("key-", key), 0, 5, jsonReading)
+	}
+	f.awaitDrained()
+	second.awaitDrained()
+	requireRows(t, f.db, `SELECT count(DISTINCT edge) FROM sluice_cursors WHERE next > 0`, "2")
+
+	f.db.SQL(`DELETE FROM readings`)
+	f.reconcile("--origin shop-1", 1, `db +100 missing`)
+	f.command("upstream", "replay", "db", "--origin", "shop-1", "--since", f.since)
+	f.awaitDrained()
+	second.awaitDrained()
+	requireRows(t, f.db, `SELECT count(*) FROM readings`, "100")
+
+	second.Stop()
+	f.reconcile("--origin shop-1", 3, `broker-b is away`)
+	f.core = &core{host: s.host}
+	f.reconcile("", 3, `100 unasked`, `broker-b is away`)
 }
 
 func TestPostgresPeriodWithMessagesThatAreLeftOut(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 	"github.com/sluicemq/sluice/upstream/streams"
 )
 
-// A clockedEdge is a sidecar whose wall clock can be set, with a ttl of ten minutes.
+// A clockedEdge is a sidecar whose wall clock can be set, with a ttl of ten minutes. It keeps forwarded messages for an hour.
 type clockedEdge struct {
 	hostclock.Host
 	t       *testing.T
@@ -35,7 +35,7 @@ type clockedEdge struct {
 }
 
 func (e *clockedEdge) boot() {
-	sp, err := spool.Open(spool.Options{Dir: e.dir, Clock: e.Boot(), SegmentBytes: 1 << 20, MaxMessageBytes: 256 << 10, KeepUnread: true})
+	sp, err := spool.Open(spool.Options{Dir: e.dir, Clock: e.Boot(), SegmentBytes: 1 << 20, MaxMessageBytes: 256 << 10, KeepUnread: true, MaxAge: time.Hour})
 	must(e.t, err)
 	sender, err := e.cluster.newSender(e.link)
 	must(e.t, err)

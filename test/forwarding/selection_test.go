@@ -16,6 +16,7 @@ import (
 	"github.com/sluicemq/sluice/internal/testing/natstest"
 	"github.com/sluicemq/sluice/internal/testing/pgtest"
 	"github.com/sluicemq/sluice/upstream"
+	"github.com/sluicemq/sluice/upstream/deadletters"
 	"github.com/sluicemq/sluice/upstream/edge"
 	"github.com/sluicemq/sluice/upstream/lanes"
 )
@@ -104,6 +105,21 @@ func TestReplayOfAPeriodSurvivesARestartAndPrecedesNewMessages(t *testing.T) {
 	}
 }
 
+// Only a later message can show that the server is not refusing all.
+func TestRefusedMessageOfAReplayDoesNotBlockItsQueue(t *testing.T) {
+	fixture.Slow(t)
+	withClockedEdge(t, kindNamed("mqtt311"), func(e *clockedEdge) {
+		period := e.sendPeriod(strings.Repeat("x", 2*maxBody))
+		time.Sleep(2 * time.Minute)
+		var dropped []deadletters.Letter
+		e.post("/v1/dlq/drop", deadletters.Selection{}, &dropped)
+		e.replay(period, 1)
+		e.send("new")
+		time.Sleep(5 * time.Minute)
+		e.wantStored("before", "new", "until")
+	})
+}
+
 // The response to a part of the replay is lost, and the next process begins with a smaller batch.
 func TestInterruptedReplayArrivesOnceAtACursor(t *testing.T) {
 	fixture.Slow(t)
@@ -150,6 +166,30 @@ func TestReplayIntoATableAddsOnlyWhatItLacks(t *testing.T) {
 
 		e.replay(lanes.Selection{Since: period.Since.Add(-time.Hour)}, 6)
 		e.wantStored("before", "new", "p", "q", "r", "until")
+	})
+}
+
+func TestReplayKeepsItsMessagesFromRetention(t *testing.T) {
+	fixture.Slow(t)
+	withClockedEdge(t, kindNamed("postgres"), func(e *clockedEdge) {
+		db := e.cluster.(*postgresCluster)
+		period := e.sendPeriod(slices.Repeat([]string{strings.Repeat("x", maxBody/2)}, 3000)...)
+		db.Delete(func(pgtest.Row) bool { return true })
+		db.Stop()
+		e.replay(period, 3000)
+		time.Sleep(2 * time.Hour)
+		db.Restart()
+		time.Sleep(2 * time.Minute)
+		if n := len(db.Rows()); n != 3000 {
+			t.Errorf("the table has %d rows, want 3000", n)
+		}
+
+		time.Sleep(2 * time.Hour)
+		var r upstream.Reconciliation
+		e.post("/v1/reconcile", upstream.ReconcileRequest{Selection: period}, &r)
+		if len(r.Legs) == 0 || !strings.Contains(strings.Join(r.Legs[0].Problems, ""), "may have been deleted") {
+			t.Errorf("a deleted period gives %+v", r.Legs)
+		}
 	})
 }
 

@@ -2,13 +2,14 @@ package forward
 
 import (
 	"bytes"
+	"errors"
 	"strconv"
 
 	"github.com/sluicemq/sluice/protocol/cargo"
 	"github.com/sluicemq/sluice/protocol/message"
 )
 
-// This file lets a table recognize the messages of a replay, also when other hosts lie between the two.
+// This file lets a table recognize the messages of a replay, also when brokers lie between the two.
 
 // The tracks on which a replay sends a selection of a queue. Each numbers its messages itself.
 const (
@@ -47,6 +48,9 @@ type RowCount struct {
 	Group, Content uint64 // hashes of the group's columns, and of all
 	InGroup, Equal int64  // rows of the group, and those among them that are equal in all columns
 }
+
+// ErrRowsHidden means that a table cannot be asked for its rows, because a policy may hide some.
+var ErrRowsHidden = errors.New("row-level security may hide rows")
 
 // NewExporter returns a Transfer that sends nothing, for Export.
 func (c *Core) NewExporter(b Batch) *Transfer {

@@ -85,6 +85,10 @@ func (s *Set) orderJobs(ctx context.Context, model replayJob, topics string, sto
 	var jobs []replayJob
 	starts := map[*forwarder]int64{}
 	for _, f := range chosen {
+		// An upstream may have no place for these topics, which only the forwarder finds out. A table has one for gap records.
+		if topic := f.queue.Topic(); forward.Implicit(topic) && (topic != forward.GapTopic || storedSince.IsZero()) {
+			continue
+		}
 		var from int64
 		if !storedSince.IsZero() {
 			if from, err = s.spool.SearchByTime(f.queue, storedSince.UnixMilli(), false); err != nil {

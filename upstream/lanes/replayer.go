@@ -198,7 +198,9 @@ func (r *replayer) settle(ctx context.Context, ms []message.Message, next, gone 
 	for i := 0; i < len(ms) && ms[i].QueueOffset < next; i++ {
 		j.Left--
 	}
-	j.Next, j.failure = next, nil
+	if next > j.Next {
+		j.Next, j.failure = next, nil
+	}
 	if !s.replays.update(*j) {
 		return errReplayOver
 	}
@@ -211,6 +213,9 @@ func (r *replayer) lacking(ctx context.Context, ms []message.Message) (lacking [
 		return ms, nil
 	}
 	counts, err := r.CountRows(ctx, ms)
+	if errors.Is(err, forward.ErrRowsHidden) { // the driver reports the repeats
+		return ms, nil
+	}
 	groups := map[uint64]int{}
 	for _, c := range counts {
 		groups[c.Group]++
@@ -237,10 +242,12 @@ func (r *replayer) send(ctx context.Context, ms []message.Message) (sent int, _ 
 		sent += result.Accepted
 		rejected := forward.Rejection(result.Err)
 		f.lane.count(sched, counts, counts.Sent)
-		if rejected == nil && result.Err != nil {
+		switch {
+		case rejected == nil && result.Blocked != nil:
+			return sent, result.Err
+		case rejected == nil && result.Err != nil:
 			return sent, errNotResent // the scheduler reports why
-		}
-		if rejected != nil {
+		case rejected != nil:
 			if err := f.park(ctx, &transmission{policy: s.o.Streams.Policy(r.job.Topic)}, &ms[sent], rejected); err != nil {
 				return sent, err
 			}

@@ -36,7 +36,7 @@ type replayJob struct {
 	Shift int64 `json:"shift"` // from an offset to its sequence number
 	Left  int64 `json:"left"`  // messages
 
-	failure *retryState // nil unless the last look-up or read has failed
+	failure *retryState // nil unless the last attempt could not read, look up or get past a refused message
 }
 
 func (j *replayJob) track() int {
@@ -139,6 +139,16 @@ func (all *replayJobs) remove(j replayJob) {
 	}
 }
 
+// unread is the function for spool.Spool.KeepForReplays.
+func (all *replayJobs) unread() (list []spool.Unread) {
+	for _, j := range all.list() {
+		if j.Next < j.To {
+			list = append(list, spool.Unread{Topic: j.Topic, Queue: j.Queue, From: j.Next, Reader: fmt.Sprint("replay ", j.sequence())})
+		}
+	}
+	return list
+}
+
 // offsetOf is the function for forward.Ledger.UseSequences.
 func (all *replayJobs) offsetOf(source forward.Source, sequence int64) (offset int64, found bool) {
 	for _, j := range all.of(queueKey{source.Topic, int32(source.Queue)}) {
@@ -175,10 +185,11 @@ func (s *Set) replaysOf(name string, q *spool.Queue) []replayJob {
 }
 
 // replayBarrier returns the offset from which a queue waits for its replays, or math.MaxInt64. Only a table puts old
-// messages in their place, so only its new messages go on beside them.
+// messages in their place, so only its new messages go on beside them. A failing job holds up none, because only they can show
+// that a refused message is at fault.
 func (f *forwarder) replayBarrier() int64 {
 	jobs, r := f.lane.set.replaysOf(f.lane.upstream, f.queue), f.lane.route.Load()
-	if len(jobs) == 0 || r == nil || r.schedulers[0].sender.Load().Rows != nil {
+	if len(jobs) == 0 || jobs[0].failure != nil || r == nil || r.schedulers[0].sender.Load().Rows != nil {
 		return math.MaxInt64
 	}
 	return jobs[0].To

@@ -41,6 +41,7 @@ type Selector struct {
 	host        string          // the origin of the messages that no edge has forwarded
 	corrections timestamps.View // those of the first sending, so that a message keeps its time
 	unsentFrom  int64
+	worked      time.Duration // since the last rest
 }
 
 // Select returns the selector for the route from a queue to an upstream.
@@ -85,7 +86,8 @@ var selectionRead = spool.Limit{Messages: 2048, Bytes: 1 << 20}
 // period, so it reads all. While the upstream has a backlog, it rests as long as it works.
 func (x *Selector) Each(ctx context.Context, from, to int64, visit func(selected []message.Message, next, gone int64) error) error {
 	var b buffer
-	for rested := time.Now(); from < to && ctx.Err() == nil; {
+	for from < to && ctx.Err() == nil {
+		began := time.Now()
 		next, err := b.fill(x.set.read, x.Queue, span{from: from, to: to}, selectionRead)
 		if err != nil {
 			return err
@@ -101,11 +103,11 @@ func (x *Selector) Each(ctx context.Context, from, to int64, visit func(selected
 		if err := visit(selected, from, gone); err != nil {
 			return err
 		}
-		if worked := time.Since(rested); worked > selectionTurn {
+		if x.worked += time.Since(began); x.worked > selectionTurn {
 			if !x.route.schedulers[0].idle() {
-				wake.Sleep(ctx, min(worked, time.Second))
+				wake.Sleep(ctx, min(x.worked, time.Second))
 			}
-			rested = time.Now()
+			x.worked = 0
 		}
 	}
 	return ctx.Err()

@@ -69,6 +69,7 @@ func New(o Options, sp *spool.Spool) (*Set, error) {
 	if err := s.replays.open(o.FS, filepath.Join(o.Dir, "replays.json"), o.Logger); err != nil {
 		return nil, err
 	}
+	sp.KeepForReplays(s.replays.unread)
 	if err := s.Check(o.Settings); err != nil {
 		return nil, err
 	}

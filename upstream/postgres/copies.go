@@ -145,7 +145,7 @@ func (r *request) lookUp(ms []message.Message) ([]forward.RowCount, error) {
 	counts, err := d.lookUp(r.ctx, r.transfer, ms)
 	if errors.Is(err, errNoLookUp) {
 		d.copies.failedAt.Store(new(time.Now()))
-		d.pool.log.Warn("cannot look for the rows from before a restore or a replay; reporting their range instead", "err", err)
+		d.pool.log.Warn("cannot look for the rows from before a restore; reporting their range instead", "err", err)
 	}
 	return counts, err
 }

@@ -99,8 +99,10 @@ func (d *Driver) queryCounts(ctx context.Context, rows *columnArrays) (counts []
 		return counts, err
 	case response.Code == undefinedTable:
 		return nil, nil
+	case response.Routine == "check_enable_rls": // its code is that of any missing right
+		return nil, fmt.Errorf("%w: %w", errNoLookUp, forward.ErrRowsHidden)
 	case response.Code == lockNotAvailable, response.Code != queryCanceled && slices.Contains(serverClasses, classOf(response.PgError)):
 		return nil, fmt.Errorf("%s: %w", errNoLookUp.Error(), err)
 	}
-	return nil, fmt.Errorf("%w, which needs the right SELECT, an index on (origin, time) and no row-level security: %w", errNoLookUp, err)
+	return nil, fmt.Errorf("%w, which needs the right SELECT and an index on (origin, time): %w", errNoLookUp, err)
 }

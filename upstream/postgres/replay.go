@@ -40,8 +40,13 @@ func (r *request) findReplayed() (found []int, _ error) {
 	if first < 0 {
 		return nil, nil
 	}
-	counts, err := r.lookUp(r.messages)
-	if errors.Is(err, errNoLookUp) {
+	var counts []forward.RowCount
+	var err error
+	if r.d.ownsTable() {
+		counts, err = r.d.lookUp(r.ctx, r.transfer, r.messages)
+	}
+	// The messages wait for a right or an index, which is soon added. Nothing lets Sluice see behind a statement or a policy.
+	if !r.d.ownsTable() || errors.Is(err, forward.ErrRowsHidden) {
 		r.transfer.ReportReplayed(r.messages[first].QueueOffset, r.messages[len(r.messages)-1].QueueOffset+1)
 		return nil, nil
 	} else if err != nil {

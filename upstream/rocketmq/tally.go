@@ -9,6 +9,7 @@ import (
 
 	"github.com/sluicemq/sluice/client"
 	"github.com/sluicemq/sluice/client/rebalance"
+	"github.com/sluicemq/sluice/internal/rocketmq/lookup"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/upstream/forward"
 )
@@ -30,10 +31,24 @@ func (s *Driver) Tally(ctx context.Context, n forward.Note, topic string, from, 
 		return false, err
 	}
 	origin := s.cursorName(&n, topic)
+	// A broker stores a sequence number once. So the queue that the source uses, which often has all, spares it the others.
+	isTarget := func(q protocol.MessageQueue) bool { return q == n.Target }
+	if i := slices.IndexFunc(queues, isTarget); i > 0 {
+		queues[0], queues[i] = queues[i], queues[0]
+	}
+	var inTarget int64
 	for _, q := range queues {
+		if q.BrokerName == n.Target.BrokerName && inTarget == to-from {
+			continue
+		}
 		addr, _, _ := route.Broker(q.BrokerName, 0)
 		h := protocol.TallyLandedRequest{OpenLandingRequest: origin, QueueID: q.QueueID, From: from, To: to, Singly: !n.Source.Spooled()}
-		oldest, err := s.conn(addr).tally(ctx, &h, found)
+		oldest, err := s.conn(addr).tally(ctx, &h, func(run protocol.LandedRun) error {
+			if isTarget(q) {
+				inTarget += run.Count
+			}
+			return found(run)
+		})
 		if err != nil {
 			return false, fmt.Errorf("%s queue %d of %s: %w", topic, q.QueueID, q.BrokerName, err)
 		}
@@ -65,6 +80,11 @@ func (s *Driver) physicalQueues(ctx context.Context, topic string, route *client
 	data, err := s.client.QueryRoute(ctx, route.Topic)
 	if err != nil {
 		return nil, err
+	}
+	for _, q := range slices.Concat(data.QueueDatas, data.AbsentQueueDatas) {
+		if _, ok := route.Master(q.BrokerName); !ok { // its part would look missing
+			return nil, lookup.AwayError(q.BrokerName)
+		}
 	}
 	if len(data.TopicQueueMappingByBroker) == 0 {
 		return rebalance.Sorted(slices.Concat(route.Read, route.Write)), nil

@@ -43,7 +43,11 @@ func (m *Manager) askConsumers() {
 	n.covered = m.queues.Dispatched()
 	n.unread = make(map[*consumequeue.Queue]Unread, len(n.unread))
 	read := make(map[reader]int64, len(n.read))
-	for _, u := range n.consumers() {
+	all := n.consumers()
+	if n.replays != nil {
+		all = append(all, n.replays()...)
+	}
+	for _, u := range all {
 		if q := m.queues.Lookup([]byte(u.Topic), u.Queue); q != nil {
 			read[reader{q, u.Reader}] = u.From - u.Skipped
 			m.addUnread(q, u)

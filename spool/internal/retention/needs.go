@@ -12,6 +12,7 @@ import (
 // passed stays needed until the next snapshot, which also starts its MaxAge.
 type needs struct {
 	consumers func() []Unread // may be nil
+	replays   func() []Unread // likewise; they count as consumers
 
 	cursors map[*consumequeue.Queue]int64  // the lowest of each queue
 	unread  map[*consumequeue.Queue]Unread // the lowest of each queue, after what is waived
@@ -33,6 +34,11 @@ func (n *needs) forget() {
 // KeepFor sets the function that tells what local consumers have not read.
 func (m *Manager) KeepFor(consumers func() []Unread) {
 	m.Pause(func() { m.needs.consumers = consumers })
+}
+
+// KeepForReplays sets the function that tells what replays have yet to read.
+func (m *Manager) KeepForReplays(replays func() []Unread) {
+	m.Pause(func() { m.needs.replays = replays })
 }
 
 // tracksNeeds reports whether the store decides by its own cursors and consumers.
