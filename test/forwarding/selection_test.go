@@ -111,12 +111,16 @@ func TestRefusedMessageOfAReplayDoesNotBlockItsQueue(t *testing.T) {
 	withClockedEdge(t, kindNamed("mqtt311"), func(e *clockedEdge) {
 		period := e.sendPeriod(strings.Repeat("x", 2*maxBody))
 		time.Sleep(2 * time.Minute)
-		var dropped []deadletters.Letter
-		e.post("/v1/dlq/drop", deadletters.Selection{}, &dropped)
+		var letters []deadletters.Letter
+		e.post("/v1/dlq/drop", deadletters.Selection{}, &letters)
 		e.replay(period, 1)
-		e.send("new")
+		e.send("c", "d", "e", "f", "g", "h", "i", "j")
 		time.Sleep(5 * time.Minute)
-		e.wantStored("before", "new", "until")
+		e.wantStored("before", "c", "d", "e", "f", "g", "h", "i", "j", "until")
+		e.post("/v1/dlq/list", deadletters.Selection{}, &letters)
+		if len(letters) != 1 {
+			t.Errorf("the dead letters are %+v", letters)
+		}
 	})
 }
 

@@ -243,9 +243,10 @@ func (r *replayer) send(ctx context.Context, ms []message.Message) (sent int, _ 
 		rejected := forward.Rejection(result.Err)
 		f.lane.count(sched, counts, counts.Sent)
 		switch {
-		case rejected == nil && result.Blocked != nil:
-			return sent, result.Err
 		case rejected == nil && result.Err != nil:
+			if result.Blocked != nil && result.Blocked.Exhausted { // one new message may pass, to show who is at fault
+				f.lane.exhaustedAfter.Store(int64(time.Since(s.opened)))
+			}
 			return sent, errNotResent // the scheduler reports why
 		case rejected != nil:
 			if err := f.park(ctx, &transmission{policy: s.o.Streams.Policy(r.job.Topic)}, &ms[sent], rejected); err != nil {

@@ -36,7 +36,7 @@ type replayJob struct {
 	Shift int64 `json:"shift"` // from an offset to its sequence number
 	Left  int64 `json:"left"`  // messages
 
-	failure *retryState // nil unless the last attempt could not read, look up or get past a refused message
+	failure *retryState // nil unless the last attempt could not read, look up or keep a dead letter
 }
 
 func (j *replayJob) track() int {
@@ -185,8 +185,7 @@ func (s *Set) replaysOf(name string, q *spool.Queue) []replayJob {
 }
 
 // replayBarrier returns the offset from which a queue waits for its replays, or math.MaxInt64. Only a table puts old
-// messages in their place, so only its new messages go on beside them. A failing job holds up none, because only they can show
-// that a refused message is at fault.
+// messages in their place, so only its new messages go on beside them. A job that fails on this host holds up none.
 func (f *forwarder) replayBarrier() int64 {
 	jobs, r := f.lane.set.replaysOf(f.lane.upstream, f.queue), f.lane.route.Load()
 	if len(jobs) == 0 || jobs[0].failure != nil || r == nil || r.schedulers[0].sender.Load().Rows != nil {
