@@ -49,8 +49,8 @@ const (
 	CauseReordered    Cause = "reordered"     // stored out of order
 )
 
-// maxRanges is the number of ranges that a ledger keeps. The log has them all.
-const maxRanges = 256
+// MaxRanges is the number of ranges that a ledger keeps. The log has them all.
+const MaxRanges = 256
 
 // Report records a range durably. It ignores an empty one.
 func (l *Ledger) Report(source Source, from, to int64, cause Cause) {
@@ -107,7 +107,7 @@ func (l *Ledger) addRange(r Range) (extended bool) {
 		s.duplicates += uint64(r.To - r.From)
 	}
 	s.ranges = append(s.ranges, r)
-	if len(s.ranges) > maxRanges {
+	if len(s.ranges) > MaxRanges {
 		oldest := max(slices.IndexFunc(s.ranges, func(r Range) bool { return !r.Unresolved }), 0)
 		s.ranges = slices.Delete(s.ranges, oldest, oldest+1)
 	}

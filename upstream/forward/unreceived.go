@@ -47,7 +47,7 @@ func (l *Ledger) extendUnreceived(r Range) (extended bool) {
 		seen++
 		if old.Source == r.Source {
 			old.From, old.To = min(old.From, r.From), max(old.To, r.To)
-		} else if seen < maxRanges/2 {
+		} else if seen < MaxRanges/2 {
 			continue
 		}
 		old.Unreceived.Add(r.Unreceived)

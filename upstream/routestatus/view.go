@@ -10,6 +10,7 @@ import (
 
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/text/units"
+	"github.com/sluicemq/sluice/upstream/forward"
 	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
@@ -136,6 +137,9 @@ func (v *View) Doubts(out *strings.Builder, r *Report) {
 	v.Table(out, "UNCERTAIN AT,TOPIC,QUEUE,OFFSETS,CAUSE", rows)
 	if len(rows) > 0 {
 		out.WriteString("These messages may not be upstream exactly once and in order.\n")
+	}
+	if slices.ContainsFunc(r.Upstreams, func(u Upstream) bool { return len(u.Sender.Ranges) >= forward.MaxRanges }) {
+		out.WriteString("Older ranges are only in the log.\n")
 	}
 }
 
