@@ -113,7 +113,7 @@ func testEdgeUpgrade(t *testing.T, released *version, stop func(*harness.Child),
 		t.Errorf("got %d gap records, want %d", after.Gaps.Records, before.Gaps.Records)
 	}
 	released.peer().run(t, "reconcile", "--data", e.data) // fails unless both sides have the same messages
-	if nextEdge == current { // only a core that keeps it from doubling rows gets the replay of a period
+	if nextEdge == current {                              // only a core that keeps it from doubling rows gets the replay of a period
 		_, err := output(current.command(bounded(t), t, "upstream", "replay", "core", "--since", "1h", "--until", "last", "--data", e.data))
 		if (err == nil) != (nextCore == current) || err != nil && !strings.Contains(err.Error(), "too old") {
 			t.Errorf("the replay of a period ends with %v", err)
