@@ -49,6 +49,8 @@ type Edge struct {
 	Closed bool `json:"closed,omitempty"`
 	// CleanStop means that its last session has announced a clean shutdown.
 	CleanStop bool `json:"clean_stop,omitempty"`
+	// Restored means that it is unreported only because the broker has restarted since its last report, which still counts.
+	Restored bool `json:"restored,omitempty"`
 
 	// Messages and Bytes are the volume that it has forwarded since it was first listed. Bytes counts batches as they
 	// arrive, which may be compressed.
@@ -220,6 +222,7 @@ func (e *Edge) merge(other Edge) {
 func (e *Edge) mergeState(other *Edge) {
 	// A notice counts unless the edge was in contact well after it. The lists were taken at slightly different times.
 	e.CleanStop = e.CleanStop && e.Silent < other.Silent+reconnectGrace || other.CleanStop && other.Silent < e.Silent+reconnectGrace
+	e.Restored = e.Restored || other.Restored
 	if other.stateRank() > e.stateRank() {
 		e.State, e.Closed = other.State, other.Closed
 	}

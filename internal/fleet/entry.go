@@ -132,6 +132,7 @@ func (e *entry) describe(id string, date time.Time, now time.Duration) Edge {
 	}
 	if e.figures != nil {
 		edge.ReportAge = now - e.reportedAt
+		edge.Restored = edge.State == Unreported && e.contact.Load() < 0 && now >= e.elsewhereUntil && edge.ReportAge <= e.timeout()
 	}
 	edge.branches, edge.Connected = e.branches, !e.unreachable && !e.isUnanswering() // see Table.addAccess
 	if e.figures != nil && e.figures.Config.Failed == e.ordered.rollout {

@@ -128,6 +128,23 @@ func TestACrashKeepsStopsAndReturns(t *testing.T) {
 	})
 }
 
+func TestARestartKeepsTheProblemsThatEdgesHaveReported(t *testing.T) {
+	fixture.Bubble(t, func(t *testing.T) {
+		dir := t.TempDir()
+		table := Open(options(dir))
+		var running sync.WaitGroup
+		running.Go(func() { table.Run(t.Context()) })
+		t.Cleanup(running.Wait)
+		mustReport(t, table, Report{Edge: "shop", Figures: Figures{Interval: IdleInterval, Status: "refusing", Problem: "store-full", Undelivered: 7}}, site)
+		time.Sleep(saveDelay + time.Second)
+		restarted := Open(options(dir))
+		wantStates(t, restarted, "shop:unreported")
+		if totals := Sum(Triage(restarted.List())); totals.Attention != 1 || totals.Undelivered != 7 {
+			t.Errorf("totals: %+v", totals)
+		}
+	})
+}
+
 func TestAReportThatTheCloseHasOvertakenRevivesNoEdge(t *testing.T) {
 	fixture.Bubble(t, func(t *testing.T) {
 		table, report := Open(options(t.TempDir())), Report{Edge: "shop", Figures: Figures{Interval: IdleInterval}}

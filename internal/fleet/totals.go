@@ -58,5 +58,5 @@ func (t *Totals) addCause(code string, level Level) {
 	t.Attention++
 }
 
-// isSummed is false for an unreported edge: its figures are old, and another broker may count it now.
-func (e *Edge) isSummed() bool { return e.Figures != nil && e.State != Unreported }
+// isSummed is false for an unreported edge whose figures are old: another broker may count it now.
+func (e *Edge) isSummed() bool { return e.Figures != nil && (e.State != Unreported || e.Restored) }

@@ -89,7 +89,7 @@ func (e *Edge) undelivered() int64 {
 // became absent or was revoked come last.
 func (e *Edge) problems() []Problem {
 	found, gone := e.observed(), e.Revoked || e.State.IsAbsent() && !e.awaitsBudget()
-	if e.Figures != nil && e.State != Unreported && !gone {
+	if e.isSummed() && !gone {
 		found = append(found, e.Figures.problems()...)
 	}
 	slices.SortStableFunc(found, byRank)
