@@ -175,6 +175,7 @@ func TestEveryPositionFlagTakesEveryForm(t *testing.T) {
 		"consume --from": "orders --count 1 -g GROUP", "group reset --to": "billing --dry-run", "query --since": "--topic orders --key k",
 		"upstream replay --since": "core", "spool export --since": "STORE TMP/GROUP", "spool dump --from": "STORE", "spool dump --to": "STORE",
 		"spool dump --since": "STORE", "spool dump --until": "STORE", "audit --since": "",
+		"upstream replay --until": "core --since first", "reconcile --since": "--until 1h", "reconcile --until": "",
 	}
 	eachCommand(newRoot(streams{}), func(cmd *cobra.Command) {
 		for _, name := range []string{"from", "to", "since", "until"} {
@@ -198,6 +199,7 @@ func TestEveryPositionFlagTakesEveryForm(t *testing.T) {
 		"query --topic orders --key k --since 0": exitOK, "query --topic orders --key k --since 0s": exitOK, "query --topic orders --key k --since last": exitFailure,
 		"consume orders -g g --from 0": exitUsage, "consume orders -g g --from 15": exitUsage, "group reset billing --to 2999-01-01": exitUsage,
 		"upstream replay core --since 0s": exitUsage, "upstream replay core --since last": exitUsage, "upstream replay core": exitUsage,
+		"upstream replay core --since 1h --until 2h": exitUsage, "reconcile --since 1h --until 2h": exitUsage,
 	} {
 		if got := s.run(t.Context(), nil, line); got.code != code {
 			t.Errorf("%s: %+v, want exit code %d", line, got, code)

@@ -38,7 +38,7 @@ func selects(cmd *cobra.Command) bool {
 	return changed("origin") || changed("until") || changed("unchanged") || changed("since") && cmd.Name() == "reconcile"
 }
 
-// selection returns what the flags say. It fails for a period that is empty or has not begun.
+// selection returns what the flags say. It fails for a period that ends before its start, or has not begun.
 func (f *selectionFlags) selection(cmd *cobra.Command) (s lanes.Selection, _ error) {
 	for _, name := range []string{"origin", "since", "until"} {
 		if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" { // as from a script's unset variable
@@ -59,7 +59,7 @@ func (f *selectionFlags) selection(cmd *cobra.Command) (s lanes.Selection, _ err
 	} else if f.until.text != "" {
 		s.Until = time.UnixMilli(f.until.UnixMilli()).UTC()
 	}
-	if f.until.text != "" && s.Until.UnixMilli() <= max(s.Since.UnixMilli(), 0) {
+	if f.until.text != "" && f.since.Kind == timespan.AtTime && !s.Until.After(s.Since) {
 		return s, usagef("--until %s is not after the period's start", f.until.text)
 	}
 	return s, nil
