@@ -113,7 +113,8 @@ func (r *Router) laneOf(c spool.CursorInfo, course lanes.Course, ifSuperseded ed
 		for i := range gaps {
 			// A gap may have fewer messages than its range, and excuses no more than those.
 			if g := &gaps[i]; g.From <= m.QueueOffset && m.QueueOffset < g.To && g.Count > 0 {
-				if g.Count--; g.Cause == streams.Superseded {
+				g.Count--
+				if g.Cause == streams.Superseded {
 					return ifSuperseded
 				}
 				return edge.Dropped

@@ -149,7 +149,8 @@ func judgeGroup(group []lookedUp) (best []judged) {
 		used := map[uint64]int64{} // rows by content
 		for host := group[next].host; next < len(group) && group[next].host == host; next++ {
 			j := judged{lookedUp: &group[next]}
-			if used[j.Content]++; used[j.Content] <= j.Equal {
+			used[j.Content]++
+			if used[j.Content] <= j.Equal {
 				j.verdict, equal = edge.Equal, equal+1
 			}
 			verdicts = append(verdicts, j)

@@ -158,7 +158,8 @@ func (p *routeProof) survey(ctx context.Context, c spool.CursorInfo) (*survey, e
 					p.legOf(s, m).Counts[edge.Filtered]++
 				}
 			default:
-				if s.messages++; s.messages == 1 {
+				s.messages++
+				if s.messages == 1 {
 					s.from = m.QueueOffset
 				}
 				s.to = m.QueueOffset + 1

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -101,10 +100,7 @@ func (p *proof) planRepairs(cmd *cobra.Command) {
 func printProof(out io.Writer, p *proof) error {
 	var table, details strings.Builder
 	for _, l := range p.Legs {
-		var result []string
-		for _, v := range slices.Sorted(maps.Keys(l.Counts)) {
-			result = append(result, fmt.Sprintf("%d %s", l.Counts[v], v))
-		}
+		result := describeCounts(l.Counts)
 		if len(l.Problems) > 0 {
 			result = append(result, "incomplete")
 		}

@@ -84,14 +84,19 @@ func prove(cmd *cobra.Command, ctl *controlFlags, chosen *selectionFlags, ask up
 	return errors.Join(printAs(cmd, asJSON, p, printProof), p.judge())
 }
 
+// describeCounts returns a text such as "5 missing" for each verdict, in the order of their names.
+func describeCounts(counts map[edge.Verdict]int64) (texts []string) {
+	for _, v := range slices.Sorted(maps.Keys(counts)) {
+		texts = append(texts, fmt.Sprintf("%d %s", counts[v], v))
+	}
+	return texts
+}
+
 func printReconciliation(out io.Writer, r upstream.Reconciliation) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "edge %s\nUPSTREAM\tQUEUE\tFROM\tTO\tHERE\tTHERE\tPENDING\tRESULT\n", r.Edge)
 	for _, c := range r.Queues {
-		var result []string
-		for _, v := range slices.Sorted(maps.Keys(c.Counts)) {
-			result = append(result, fmt.Sprintf("%d %s", c.Counts[v], v))
-		}
+		result := describeCounts(c.Counts)
 		if c.From > 0 {
 			result = append(result, fmt.Sprintf("%d older ones not compared", c.From))
 		}

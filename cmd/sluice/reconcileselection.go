@@ -58,7 +58,8 @@ func (p *proof) askFleet(ctx context.Context, cmd *cobra.Command, c *client.Clie
 			p.checkHistory(&e)
 		}
 	}
-	if slices.Sort(sites); len(sites) == 0 && ask.Origin != "" {
+	slices.Sort(sites)
+	if len(sites) == 0 && ask.Origin != "" {
 		sites = []string{ask.Origin}
 	}
 	failures := p.askEdges(ctx, cmd, c, sites, ask)

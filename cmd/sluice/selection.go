@@ -45,7 +45,8 @@ func (f *selectionFlags) selection(cmd *cobra.Command) (s lanes.Selection, _ err
 			return s, usagef("--%s is empty", name)
 		}
 	}
-	if s.Origin = f.origin; strings.Contains(s.Origin, "*") {
+	s.Origin = f.origin
+	if strings.Contains(s.Origin, "*") {
 		return s, usagef("--origin takes one edge's id; leave it out for all")
 	}
 	if f.since.text != "" {

@@ -185,7 +185,8 @@ func (a *audit) findUnseen() error {
 	err := a.edge.each(a.lane.Queue, a.From, a.To, func(m *message.Message) {
 		at := m.QueueOffset - a.From
 		if a.seen[at/64]&(1<<(at%64)) == 0 && (a.lane.Wants == nil || a.lane.Wants(m)) {
-			if unseen++; unseen <= maxReplays {
+			unseen++
+			if unseen <= maxReplays {
 				a.replays[cargo.Fold(0, cargo.Fingerprint(m))] = false
 			}
 		}

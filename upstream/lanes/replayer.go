@@ -31,7 +31,8 @@ func (s *Set) runReplays(ctx context.Context) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	for pause := wake.Forever; ; {
-		if wake.SleepOr(ctx, pause, s.replays.ordered); ctx.Err() != nil {
+		wake.SleepOr(ctx, pause, s.replays.ordered)
+		if ctx.Err() != nil {
 			return
 		}
 		pause = wake.Forever

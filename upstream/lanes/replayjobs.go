@@ -134,7 +134,8 @@ func (all *replayJobs) remove(j replayJob) {
 	jobs := all.byQueue[j.key()]
 	rest := slices.DeleteFunc(jobs, func(other replayJob) bool { return other.sequence() == j.sequence() })
 	all.count.Add(int64(len(rest) - len(jobs)))
-	if all.byQueue[j.key()] = rest; len(rest) == 0 {
+	all.byQueue[j.key()] = rest
+	if len(rest) == 0 {
 		delete(all.byQueue, j.key())
 	}
 }

@@ -103,7 +103,8 @@ func (x *Selector) Each(ctx context.Context, from, to int64, visit func(selected
 		if err := visit(selected, from, gone); err != nil {
 			return err
 		}
-		if x.worked += time.Since(began); x.worked > selectionTurn {
+		x.worked += time.Since(began)
+		if x.worked > selectionTurn {
 			if !x.route.schedulers[0].idle() {
 				wake.Sleep(ctx, min(x.worked, time.Second))
 			}

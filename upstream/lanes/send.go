@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sluicemq/sluice/protocol"
@@ -271,8 +272,7 @@ func (f *forwarder) judge(ctx context.Context, t *transmission, b *buffer) error
 				return nil
 			}
 			if m.QueueOffset < replayedTo {
-				properties := message.AppendPropertiesIf(nil, m.Properties, func([]byte) bool { return true })
-				m.Properties = forward.AppendReplayStamp(properties, properties, t.owner.deliveries.Edge(), numberOf(m))
+				m.Properties = forward.AppendReplayStamp(slices.Clip(m.Properties), m.Properties, t.owner.deliveries.Edge(), numberOf(m))
 			}
 			if err := b.add(m, t.route.Transform, &t.corrections, f.lane.set, reserve); errors.Is(err, lanerule.ErrNoMemory) {
 				return nil // the queue gets another permit when memory is free

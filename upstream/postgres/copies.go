@@ -95,7 +95,8 @@ func (r *request) leaveOutCopies() error {
 		return err
 	}
 	replayed, err := r.findReplayed()
-	if r.copies = slices.Concat(restored, replayed); len(r.copies) == 0 {
+	r.copies = slices.Concat(restored, replayed)
+	if len(r.copies) == 0 {
 		return err
 	}
 	slices.Sort(r.copies)
