@@ -73,8 +73,7 @@ func (r *run) logf(format string, args ...any) {
 // fatalf ends the run and the calling goroutine.
 func (r *run) fatalf(format string, args ...any) {
 	if r.ctx.Err() == nil {
-		r.logf("FAILED: "+format, args...)
-		r.t.Fail()
+		r.t.Errorf("%s FAILED: %s", time.Now().Format(ledger.TimeFormat), fmt.Sprintf(format, args...))
 	}
 	r.cancel()
 	r.exit()
