@@ -111,10 +111,6 @@ func readOnlyEdges(rows edgeChanges) *edgeTable {
 func (c *Control) FollowEnrollments() error {
 	c.configuring.Lock()
 	defer c.configuring.Unlock()
-	return c.followEdgesLocked()
-}
-
-func (c *Control) followEdgesLocked() error {
 	loaded, err := statefile.ReadCopy(c.o.FS, filepath.Join(c.replica.dir, EnrollmentsFile), (*edgeFile).check)
 	sharedTable{c}.mergeInMemory(loaded.rows()) // gateways may have brought what the master lacks
 	return err

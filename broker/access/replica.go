@@ -45,7 +45,10 @@ func NewReplicated(dir, formerDir string, o Options) (*Control, error) {
 
 // Follow makes the table read-only and loads it again. Call it whenever the master has changed its files.
 // The configured super users are added in memory only. After an error the previous users stay in force.
-func (c *Control) Follow() error {
+func (c *Control) Follow() error { return errors.Join(c.FollowUsers(), c.FollowEnrollments()) }
+
+// FollowUsers is Follow without the enrollments.
+func (c *Control) FollowUsers() error {
 	c.configuring.Lock()
 	defer c.configuring.Unlock()
 	c.audit.Store(nil)
@@ -56,7 +59,7 @@ func (c *Control) Follow() error {
 	if err != nil {
 		users = c.users.Load().rows()
 	}
-	return errors.Join(err, c.followLocked(users, c.now.Load().Settings), c.followEdgesLocked())
+	return errors.Join(err, c.followLocked(users, c.now.Load().Settings))
 }
 
 // Lead loads the table from fsys and makes it writable. Changes are saved through fsys until Follow is called.

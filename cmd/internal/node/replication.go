@@ -189,11 +189,13 @@ func (r *replication) newStandby(role replicatedRole, store replica.Store) (repl
 	if err != nil {
 		return nil, err
 	}
-	return userFollower{standby, r, wake.NewSignal(), wake.NewSignal()}, nil
+	return userFollower{standby, r, wake.NewSignal()}, nil
 }
 
-func (r *replication) followUsers() {
-	if err := r.node.auth.control.Follow(); err != nil {
+func (r *replication) followUsers() { r.logStaleUsers(r.node.auth.control.Follow()) }
+
+func (r *replication) logStaleUsers(err error) {
+	if err != nil {
 		r.node.log.Error("cannot load the replicated users; keeping the previous ones", "err", err)
 	}
 }
@@ -202,13 +204,14 @@ func (r *replication) followUsers() {
 type userFollower struct {
 	replica.Standby
 	replication *replication
-	changed     wake.Signal
 	enrolled    wake.Signal
 }
 
+// StateChanged puts users into force before the master responds to their change. A client gives up after a rejection,
+// and may come to any host.
 func (f userFollower) StateChanged(name string) {
 	if strings.HasPrefix(name, "config/"+access.FileName) {
-		f.changed.Notify()
+		f.replication.logStaleUsers(f.replication.node.auth.control.FollowUsers())
 	}
 	if strings.HasPrefix(name, "config/"+access.EnrollmentsFile) {
 		f.enrolled.Notify()
@@ -221,8 +224,6 @@ func (f userFollower) Run(ctx context.Context) error {
 	go func() { done <- f.Standby.Run(ctx) }()
 	for {
 		select {
-		case <-f.changed:
-			f.replication.followUsers()
 		case <-f.enrolled:
 			if err := f.replication.node.auth.control.FollowEnrollments(); err != nil {
 				f.replication.node.log.Error("cannot load the replicated enrollments; keeping the previous ones", "err", err)

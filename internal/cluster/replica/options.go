@@ -123,7 +123,7 @@ type Standby interface {
 	// may have ended already.
 	Run(ctx context.Context) error
 	// StateChanged reports that a mirrored file has changed; name is a slash-separated path in the
-	// store. It must not block.
+	// store. The master's save waits for it, so it may wait only for the local disk.
 	StateChanged(name string)
 	// Commits returns the consumer offsets that the standby accepted and the master lacks, or nil.
 	Commits() []byte
