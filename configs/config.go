@@ -507,8 +507,8 @@ type Upstream struct {
 	Rate Size `koanf:"rate" default:"0" reload:"live" overlay:"true"`
 	// Bytes per day of all traffic, in both directions and with headers. 0 means no limit.
 	DailyBudget Size `koanf:"daily_budget" default:"0" reload:"live" overlay:"true"`
-	// How long new messages wait so that they leave together, which saves link bytes and CPU. Streams with a priority
-	// above 0, `ack: upstream`, requests, replies and backlogs do not wait.
+	// Least time between two sends of new messages, which saves link bytes and CPU. It defaults to `250ms` where a sidecar has the
+	// `url` or `token` of a Sluice core. Streams with a priority above 0, `ack: upstream`, requests, replies and backlogs do not wait.
 	Linger Duration `koanf:"linger" default:"0s" range:"0s,1m" reload:"live" overlay:"true"`
 	// Alternative limits for other kinds of network link.
 	Profiles []LinkProfile `koanf:"profiles" reload:"live" overlay:"true"`

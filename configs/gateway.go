@@ -123,6 +123,9 @@ func (c *Config) completeUpstreamsOf(f Forwarding, expansions map[string]expansi
 				u.URL = ""
 			}
 		}
+		if u.Kind == KindRocketMQ && f.Role == RoleSidecar && u.URL != "" {
+			c.lingerByDefault(key, &u)
+		}
 		if u.Kind == KindPostgres {
 			c.completePostgres(key, &u)
 		}

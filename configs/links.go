@@ -17,8 +17,22 @@ type LinkProfile struct {
 	Rate Size `koanf:"rate"`
 	// Bytes per day. 0 means no limit.
 	DailyBudget Size `koanf:"daily_budget"`
-	// How long new messages wait so that they leave together. The upstream's own `linger` is not inherited.
+	// Like the upstream's own `linger`, and with the same default. Its value is not inherited.
 	Linger Duration `koanf:"linger" range:"0s,1m"`
+}
+
+// lingerByDefault gives the default linger of a core to an upstream and its profiles.
+func (c *Config) lingerByDefault(key string, u *Upstream) {
+	fill := func(key string, linger *Duration) {
+		if !c.given(key) {
+			*linger = Duration(lanerule.CoreLinger)
+			c.origins[key] = inferredOrigin
+		}
+	}
+	fill(key+".linger", &u.Linger)
+	for i := range u.Profiles {
+		fill(fmt.Sprintf("%s.profiles[%d].linger", key, i), &u.Profiles[i].Linger)
+	}
 }
 
 // link checks what lanes make of an upstream.

@@ -1,8 +1,11 @@
 package configs
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestLinksAndLanesAreChecked(t *testing.T) {
@@ -34,6 +37,32 @@ sidecar:
 `)}.Load()
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestOnlyASidecarLingersByDefaultAndOnlyToACore(t *testing.T) {
+	const core, profiles = "url: 'sluice://core:9443'", "profiles: [{name: lte}, {name: wifi, linger: 0s}]"
+	for _, c := range []struct {
+		role, upstream string
+		own, lte       time.Duration
+	}{
+		{RoleSidecar, core, 250 * time.Millisecond, 250 * time.Millisecond},
+		{RoleSidecar, core + ", linger: 0s", 0, 250 * time.Millisecond},
+		{RoleSidecar, core + ", linger: 1m", time.Minute, 250 * time.Millisecond},
+		{RoleSidecar, "namesrv: ['a:1']", 0, 0},
+		{RoleSidecar, "url: 'https://a/'", 0, 0},
+		{RoleBroker, "kind: rocketmq, url: 'wss://core:9443'", 0, 0},
+	} {
+		text := fmt.Sprintf("roles: [%s]\n%[1]s: {upstreams: {a: {%s, %s}}, routes: [{topics: [t], upstream: a}]}", c.role, c.upstream, profiles)
+		loaded, err := Loader{File: write(t, text)}.Load()
+		if err != nil {
+			t.Fatal(err)
+		}
+		u := loaded.Forwarding().Upstreams["a"]
+		got := []Duration{u.Linger, u.Profiles[0].Linger, u.Profiles[1].Linger}
+		if want := []Duration{Duration(c.own), Duration(c.lte), 0}; !slices.Equal(got, want) {
+			t.Errorf("%s with %s: got %v, want %v", c.role, c.upstream, got, want)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sluicemq/sluice/broker/filter"
 	"github.com/sluicemq/sluice/internal/props/bodyfield"
@@ -17,6 +18,9 @@ import (
 
 // DefaultProfile names the link profile that every upstream has.
 const DefaultProfile = "default"
+
+// CoreLinger is the default linger of a sidecar's upstream to the gateway of a core.
+const CoreLinger = 250 * time.Millisecond
 
 // PropertySeries is the httpapi.SeriesOf a message in a filter. It is not stored.
 const PropertySeries = "HTTP_RELAY_SERIES"

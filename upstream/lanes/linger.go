@@ -29,14 +29,14 @@ const (
 	limitParts = 4
 )
 
-// A tick holds back the new messages for one upstream, from the first one until the linger has passed or all together
+// A tick holds back the new messages for one upstream, until the linger has passed since the last ones left or all together
 // fill a batch. Their forwarders ask for no permit meanwhile, so the wait counts neither as lag nor as a round trip.
 type tick struct {
 	linger atomic.Int64 // a time.Duration
 
 	mu      sync.Mutex // only the planner's lock is taken under it
 	timer   *time.Timer
-	due     time.Time
+	left    time.Time // when it last let messages go
 	waiting map[*forwarder]amount
 	total   amount
 	skipped amount // the part of total that the routes are known not to send; see skipped.go
@@ -102,9 +102,13 @@ func (f *forwarder) awaitTick() bool {
 		p.Priority > 0, p.Ack == protocol.LevelUpstream, f.queue.MarkedEnd() > due,
 		linger > min(cmp.Or(p.TTL, wake.Forever), cmp.Or(p.MaxAge, wake.Forever))/limitParts:
 		return false
+	case k.waiting == nil && k.restLocked() <= 0: // the first message after a pause
+		k.left = time.Now()
+		f.markDue()
+		return false
 	case k.waiting == nil:
-		k.waiting, k.due = map[*forwarder]amount{}, time.Now().Add(linger)
-		k.timer = time.AfterFunc(min(linger, spaceCheck), func() {
+		k.waiting = map[*forwarder]amount{}
+		k.timer = time.AfterFunc(min(k.restLocked(), spaceCheck), func() {
 			if k.isFull(s.settings.Load().Limit) || !k.extend(f.lane.set.spool) {
 				s.sendTick()
 			}
@@ -122,6 +126,11 @@ func (f *forwarder) awaitTick() bool {
 		k.timer.Reset(0)
 	}
 	return true
+}
+
+// restLocked returns how much of the linger remains.
+func (k *tick) restLocked() time.Duration {
+	return time.Until(k.left.Add(time.Duration(k.linger.Load())))
 }
 
 // isFull reports whether the waiting messages that will be sent fill a batch.
@@ -164,12 +173,12 @@ func (k *tick) extend(store *spool.Spool) bool {
 	short := store.Shortage() > 0 || store.Writable() != nil
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	left := time.Until(k.due)
-	if short || left <= 0 || k.waiting == nil {
+	rest := k.restLocked()
+	if short || rest <= 0 || k.waiting == nil {
 		return false
 	}
 	if !k.check { // else the timer has been started
-		k.timer.Reset(min(left, spaceCheck))
+		k.timer.Reset(min(rest, spaceCheck))
 	}
 	return true
 }
@@ -192,6 +201,7 @@ func (k *tick) fireLocked() []*forwarder {
 		return nil
 	}
 	k.timer.Stop()
+	k.left = time.Now()
 	woken := slices.Collect(maps.Keys(k.waiting))
 	k.waiting, k.check = nil, false
 	k.total, k.skipped = amount{}, amount{}

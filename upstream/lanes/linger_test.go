@@ -21,6 +21,40 @@ func lingering(t *testing.T, f func(t *testing.T, s *site)) {
 	})
 }
 
+// beginLinger acts as if messages had just left, so that the next ones wait.
+func (s *site) beginLinger() {
+	k := &s.plan.Load().schedulers["core"].tick
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.left = time.Now()
+}
+
+func TestTheFirstMessageAfterAPauseLeavesAtOnce(t *testing.T) {
+	lingering(t, func(t *testing.T, s *site) {
+		s.start()
+		for i, step := range []struct {
+			pause time.Duration
+			put   bool
+			sent  int
+		}{
+			{0, true, 1},
+			{20 * time.Second, true, 1},
+			{36 * time.Second, true, 1},
+			{time.Second, false, 3},     // a minute after the first
+			{30 * time.Second, true, 3}, // the next linger has begun when those left
+			{30 * time.Second, false, 4},
+			{time.Minute, true, 5},
+		} {
+			pass(step.pause)
+			if step.put {
+				s.put(strconv.Itoa(i%2), "a", 1)
+			}
+			pass(time.Second)
+			want(t, "sent after step "+strconv.Itoa(i), s.core.seen().stored, step.sent)
+		}
+	})
+}
+
 func TestAllQueuesLeaveOnOneTick(t *testing.T) {
 	lingering(t, func(t *testing.T, s *site) {
 		const queues = 80
@@ -28,6 +62,7 @@ func TestAllQueuesLeaveOnOneTick(t *testing.T) {
 		s.start()
 		for round := range 2 { // new queues, then idle ones
 			began := time.Now()
+			s.beginLinger()
 			for i := range queues {
 				s.put(strconv.Itoa(i), "a", 1)
 				pass(100 * time.Millisecond)
@@ -51,6 +86,7 @@ func TestAnAcknowledgementDoesNotEndTheLinger(t *testing.T) {
 		s.limit(Profile{Linger: time.Second})
 		s.core.bandwidth = 10 * bodyBytes
 		s.start()
+		s.beginLinger()
 		for range 40 {
 			s.put("t", "a", 1)
 			pass(260 * time.Millisecond)
@@ -84,6 +120,7 @@ func TestWhatDoesNotLinger(t *testing.T) {
 				s.policies["t"] = c.policy
 				s.tune(func(u *Upstream) { u.Limit.Messages = 100 })
 				s.start()
+				s.beginLinger()
 				s.put("t", "a", 1)
 				s.put("t", "a", 1+c.more, c.properties...)
 				pass(time.Second)
@@ -109,9 +146,11 @@ func TestWhatEndsALinger(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			lingering(t, func(t *testing.T, s *site) {
 				s.start()
+				s.beginLinger()
 				s.put("t", "a", 1)
 				end(s)
 				pass(time.Second)
+				s.beginLinger()
 				s.put("t", "a", 1)
 				pass(time.Second)
 				sent, linger := 1, time.Minute
@@ -129,6 +168,7 @@ func TestWhatEndsALinger(t *testing.T) {
 func TestABacklogDoesNotLinger(t *testing.T) {
 	lingering(t, func(t *testing.T, s *site) {
 		s.start()
+		s.beginLinger()
 		s.offline(func() {
 			s.put("t", "a", 1)
 			pass(61 * time.Second)
@@ -141,6 +181,7 @@ func TestABacklogDoesNotLinger(t *testing.T) {
 func TestAStoreThatRejectsMessagesEndsTheLinger(t *testing.T) {
 	lingering(t, func(t *testing.T, s *site) {
 		s.start()
+		s.beginLinger()
 		s.put("t", "a", 1)
 		pass(10 * time.Second)
 		want(t, "sent before", len(s.core.of("t")), 0)

@@ -40,7 +40,7 @@ type Upstream struct {
 type Profile struct {
 	Rate        int64 // per second
 	DailyBudget int64
-	Linger      time.Duration // for which new messages wait, so that they leave together
+	Linger      time.Duration // the least time between two sends of new messages
 }
 
 func (p Profile) link() fleet.Link { return fleet.Link{Rate: p.Rate, DailyBudget: p.DailyBudget} }

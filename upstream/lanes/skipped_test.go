@@ -23,6 +23,7 @@ func TestSkippedMessagesFillNoBatch(t *testing.T) {
 	eachSkip(t, func(t *testing.T, s *site, skip, send []string) {
 		s.tune(func(u *Upstream) { u.Limit.Messages = 100 })
 		s.start()
+		s.beginLinger()
 		for round := range 3 {
 			for range 10 {
 				s.put("t", "a", 99, skip...)
@@ -43,6 +44,7 @@ func TestTheOtherMessagesOfAllQueuesStillFillABatch(t *testing.T) {
 	eachSkip(t, func(t *testing.T, s *site, skip, send []string) {
 		s.tune(func(u *Upstream) { u.Limit.Messages = 100 })
 		s.start()
+		s.beginLinger()
 		s.put("t", "a", 500, skip...)
 		s.put("t", "a", 50, send...)
 		s.put("u", "a", 49, send...)
@@ -58,6 +60,7 @@ func TestTheOtherMessagesOfAllQueuesStillFillABatch(t *testing.T) {
 func TestSkippedMessagesAreNoBacklogAndChangeNoReport(t *testing.T) {
 	eachSkip(t, func(t *testing.T, s *site, skip, send []string) {
 		s.start()
+		s.beginLinger()
 		s.put("t", "a", 1, send...)
 		pass(62 * time.Second)
 		idle := s.figures("core")

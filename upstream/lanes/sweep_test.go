@@ -146,6 +146,7 @@ func TestValuesDoNotEndTheLingerOfAnotherStream(t *testing.T) {
 	latestWins(t, func(t *testing.T, s *site) {
 		s.limit(Profile{Linger: time.Minute})
 		s.start()
+		s.beginLinger()
 		for range 5 {
 			s.report(100, 10*time.Second)
 			s.put("other", "", 1)

@@ -11,6 +11,7 @@ import (
 	"github.com/sluicemq/sluice/internal/observe/health"
 	"github.com/sluicemq/sluice/internal/text/units"
 	"github.com/sluicemq/sluice/upstream/forward"
+	"github.com/sluicemq/sluice/upstream/lanerule"
 	"github.com/sluicemq/sluice/upstream/lanes"
 )
 
@@ -94,7 +95,7 @@ func (v *View) upstreams(out *strings.Builder, r *Report) {
 		if u.Expired > 0 {
 			expired = append(expired, []any{u.Name, u.Expired})
 		}
-		if u.RateLimit > 0 || u.DailyBudget > 0 || u.Linger > 0 {
+		if u.RateLimit > 0 || u.DailyBudget > 0 || u.Linger > lanerule.CoreLinger {
 			rate := "-"
 			if u.RateLimit > 0 {
 				rate = units.Size(u.RateLimit) + "/s"
