@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -90,7 +89,7 @@ func (s *scenario) dailyLinkBytes() map[string]int64 {
 				lingering += sends
 			}
 		}
-		writes := prompt + lingering/max(math.Ceil(lingering*s.profile(name).Linger.Seconds()), 1)
+		writes := prompt + lingering/max(lingering*s.profile(name).Linger.Seconds(), 1)
 		for _, d := range s.config.Downlinks {
 			if d.Upstream == name && s.isGateway(name) {
 				bytes += downlinkUpkeep

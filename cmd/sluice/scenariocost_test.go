@@ -14,8 +14,9 @@ sidecar:
   upstreams: {core: {kind: rocketmq, url: "wss://core.example.com"}}
 `
 	for args, want := range map[string]struct{ link, disk float64 }{ // bytes for each reading
-		"":                {370, 134},
-		"--compression=6": {237, 36},
+		"--set=sidecar.upstreams.core.linger=0s":                 {370, 134},
+		"--compression=6 --set=sidecar.upstreams.core.linger=0s": {237, 36},
+		"--compression=6": {112, 36},
 		"--compression=6 --set=sidecar.upstreams.core.linger=1s --set=sidecar.compress_backlog=false": {48, 322},
 	} {
 		p := predictionOf(t, simulated(t, config, strings.Fields("--json --offline=60d --rate=default=10/s:102B "+args)...))

@@ -3,8 +3,10 @@ package lanes
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"maps"
 	"math"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -66,6 +68,30 @@ func (s *Set) SuspendLinger() (resume func()) {
 		sched.tick.fire()
 	}
 	return func() { s.hurried.Add(-1) }
+}
+
+// sendLingering ends all lingers before a stop, and waits until working upstreams have their messages or the time is over.
+// The host may never start again, and then only the linger would have lost them.
+func (s *Set) sendLingering(ctx context.Context, deadline time.Time) {
+	if s.o.Handover { // the successor sends them
+		return
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	woken := map[*forwarder]*scheduler{}
+	for _, sched := range s.plan.Load().schedulers {
+		if sched.tick.linger.Load() > 0 {
+			s.spool.CatchUp()
+		}
+		for _, f := range sched.tick.fire() {
+			woken[f] = sched
+		}
+	}
+	for f, sched := range woken {
+		cursor, due := cursorOf(f.queue, f.lane.upstream), f.due.Load()
+		for cursor != nil && cursor.Offset() < due && !sched.down() && wake.Sleep(ctx, time.Millisecond) {
+		}
+	}
 }
 
 // markDue exempts the messages that the queue has now from the linger.
@@ -220,6 +246,7 @@ func (s *scheduler) sendTick() {
 		defer sender.Link.Cork()()
 	}
 	woken, limit := s.tick.fire(), min(maxCork, time.Duration(s.tick.linger.Load())/4)
+	runtime.Gosched() // on one processor, the batches then mostly need no pause but the last
 	for pause, busy := time.Millisecond, len(woken) > 1; busy && pause < limit; pause *= 2 {
 		busy = slices.ContainsFunc(woken, func(f *forwarder) bool { return f.woken.Load() }) || s.preparing()
 		wake.Sleep(sender.life, pause)

@@ -191,3 +191,19 @@ func TestAStoreThatRejectsMessagesEndsTheLinger(t *testing.T) {
 		s.spool.Suspend(nil)
 	})
 }
+
+func TestAStopSendsWhatLingers(t *testing.T) {
+	lingering(t, func(t *testing.T, s *site) {
+		s.start()
+		for _, topic := range []string{"t", "t", "u"} {
+			s.put(topic, "a", 1)
+			pass(time.Second)
+		}
+		want(t, "sent before", s.core.seen().stored, 1)
+		s.accept("t", "a", 1)
+		began := time.Now()
+		s.stop()
+		want(t, "sent", s.core.seen().stored, 4)
+		within(t, "time of the stop", time.Since(began), 0, time.Second)
+	})
+}

@@ -1,6 +1,7 @@
 package lanes
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"sync"
@@ -84,8 +85,10 @@ func New(o Options, sp *spool.Spool) (*Set, error) {
 	return s, nil
 }
 
-// Run runs senders, schedulers and forwarders until ctx ends or a sender fails permanently.
-func (s *Set) Run(ctx context.Context) error {
+// Run runs senders, schedulers and forwarders until running ends or a sender fails permanently.
+func (s *Set) Run(running context.Context) error {
+	ctx, stop := context.WithCancel(context.WithoutCancel(running))
+	defer stop()
 	group, ctx := errgroup.WithContext(ctx)
 	for worker := range plannerWorkers {
 		group.Go(func() error { s.planner.work(ctx, worker); return nil })
@@ -98,7 +101,7 @@ func (s *Set) Run(ctx context.Context) error {
 	group.Go(func() error { s.followClock(ctx); return nil })
 	hourly := time.NewTicker(time.Hour)
 	defer hourly.Stop()
-	for ctx.Err() == nil {
+	for cmp.Or(running.Err(), ctx.Err()) == nil {
 		s.mu.Lock()
 		for _, sched := range s.plan.Load().schedulers {
 			if sender := sched.sender.Load(); !sender.running {
@@ -116,6 +119,7 @@ func (s *Set) Run(ctx context.Context) error {
 		more := s.addForwardersLocked()
 		s.mu.Unlock()
 		select {
+		case <-running.Done():
 		case <-ctx.Done():
 		case <-more:
 		case <-s.changed:
@@ -123,7 +127,10 @@ func (s *Set) Run(ctx context.Context) error {
 			s.saveQuotas()
 		}
 	}
-	s.stopSenders()
+	deadline := time.Now().Add(stopPeriod)
+	s.sendLingering(ctx, deadline)
+	stop()
+	s.stopSenders(deadline)
 	defer s.saveQuotas()
 	return group.Wait()
 }
@@ -131,8 +138,7 @@ func (s *Set) Run(ctx context.Context) error {
 // stopPeriod is how long a shutdown waits for acknowledgements, so that the next start need not repeat them.
 const stopPeriod = 2 * time.Second
 
-func (s *Set) stopSenders() {
-	deadline := time.Now().Add(stopPeriod)
+func (s *Set) stopSenders(deadline time.Time) {
 	for _, sched := range s.plan.Load().schedulers {
 		for !sched.idle() && (!s.o.Handover || !sched.down()) && time.Now().Before(deadline) {
 			time.Sleep(time.Millisecond)

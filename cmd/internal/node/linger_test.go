@@ -66,7 +66,7 @@ func TestATickIsOneWriteEachWay(t *testing.T) {
 		for range 3 { // the first rounds create the topics and open the cursors of their queues
 			network.read.Store(0)
 			network.written.Store(0)
-			for i := range queues {
+			for i := range queues + 1 { // the first leaves at once
 				url := fmt.Sprintf("http://%s/v1/topics/t%d/messages", edge.Addr(node.SidecarHTTP), i)
 				request, err := http.NewRequest(http.MethodPost, url, strings.NewReader("reading"))
 				must(t, err)
@@ -82,7 +82,8 @@ func TestATickIsOneWriteEachWay(t *testing.T) {
 			t.Errorf("%d requests in one write and %d responses in one read, want %d", written, read, queues)
 		}
 
-		post(t, network.Network, edge, "reading")
+		post(t, network.Network, edge, "leaves at once")
+		post(t, network.Network, edge, "waits")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
 		defer cancel()
 		_, err := edge.Sidecar().Drain(ctx)
