@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"strings"
 
@@ -27,6 +26,7 @@ type admission struct {
 	gate       Gate // may be nil
 	topics     *topics.Table
 	autoQueues func(topic string) int
+	turns      *turns
 	creation   *routing.CreationCheck
 	storeHost  netip.AddrPort
 	maxMessage int
@@ -101,7 +101,7 @@ func (a *admission) admitTo(topic *topics.Topic, queueID int32) (*topics.Topic, 
 	}
 	// The single queue of commands also serves programs that name one of the usual eight.
 	if queueID < 0 || topic.WriteQueueNums == 1 && topic.Mapping == nil && lookup.IsCommandTopic(name) {
-		queueID = rand.Int32N(max(topic.WriteQueueNums, 1))
+		queueID = a.turns.queue(name, max(topic.WriteQueueNums, 1))
 	}
 	if limit := max(topic.WriteQueueNums, topic.ReadQueueNums); queueID >= limit {
 		return nil, 0, protocol.Errorf(protocol.InvalidParameter,

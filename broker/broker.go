@@ -231,7 +231,7 @@ func (b *Broker) compose(o *Options, sp *spool.Spool) (_ *parts, err error) {
 		keys:   message.NewUniqueKeys(netip.MustParseAddr("127.0.0.1"), os.Getpid(), o.Now),
 		region: defaultRegion, stamps: stamps(o.Cluster), live: &b.live, halves: transaction.Halves{},
 		light: b.light, access: b.access, gate: o.Gate, creation: routing.NewCreationCheck(b.routes),
-		clients: b.clients,
+		clients: b.clients, turns: new(turns),
 	}
 	admission.delays = delayPolicy{scheduler: b.delays, forward: o.ForwardDelayed, upstreamDelays: o.UpstreamDelays}
 	b.produce = &producePath{admission: admission, spool: sp, counters: &b.counters.set, stats: b.stats, log: o.Logger, budget: o.Budget,

@@ -79,7 +79,7 @@ func (t costTable) measureTrickle(b *testing.B, p programs, rate int) {
 		s := newSite(b, p)
 		all = append(all, &trickle{gateway: kind.start(s), site: s, next: sensor(interval)})
 	}
-	// Readings take queues at random. With fewer, the one-time writes for a new queue would fall into some measurements.
+	// With fewer, the one-time writes for a new queue would fall into some measurements.
 	const warmUp = 24
 	for range 2 {
 		sendToAll(b, all, warmUp**edgeTopics, 0)

@@ -33,6 +33,8 @@ const (
 	// Up to smallBatch bytes shrink more in a tunnel's context than on their own.
 	// It is below the batches of the smallest window, from which the scheduler learns how a backlog shrinks.
 	smallBatch = 1 << 10
+	// smallLiveBatch takes its place for live data. With its header, the request still fits into the tunnel's window.
+	smallLiveBatch = 6 << 10
 	// maxRetryAfter bounds the pause that a broker can ask for.
 	maxRetryAfter = 5 * time.Minute
 )
@@ -55,7 +57,8 @@ func (r *request) Send() (n int, err error) {
 		}
 	}
 	st, compression := r.state, r.t.Compression
-	if size <= smallBatch && r.conn.reliesOnTunnel() {
+	small := size <= smallBatch || size <= smallLiveBatch && !r.t.Backlog
+	if small && r.conn.reliesOnTunnel() {
 		compression = forward.Uncompressed
 	} else if compression == forward.Auto {
 		compression = forward.Zstd
@@ -63,7 +66,7 @@ func (r *request) Send() (n int, err error) {
 	f := r.s.takeFrame()
 	defer r.s.putFrame(f)
 	h := protocol.LandMessagesRequest{OpenLandingRequest: r.s.cursorName(&st.Note, r.topic), QueueID: r.target.QueueID, Ticket: st.Ticket, After: st.Next}
-	derive := size <= smallBatch && r.conn.derives.Load() // it costs both ends a checksum, which a backlog is spared
+	derive := small && r.conn.derives.Load() // it costs both ends a checksum, which a backlog is spared
 	body := f.load(&h, r.rest[:n], compression, derive, st.ReplayedTo)
 	r.t.WireBytes += frameBytes + len(body)
 	r.call = r.conn.startOn(r.ctx, protocol.NewRequest(protocol.LandMessages, &h, body), r.t.Apart)
