@@ -143,12 +143,23 @@ func (s *staging) stagePut(r *putRequest, results []PutResult) error {
 	return nil
 }
 
+// appendAndWait is append and then, unless the request has failed, wait.
+func (s *staging) appendAndWait(ctx context.Context, send *Send) (protocol.Level, error) {
+	s.batch.LeaveFlushToCaller()
+	defer func() { s.spool.FlushSoon(s.batch.End()) }() // if wait needs no flush, or gives up
+	s.append(ctx)
+	if send.Err != nil {
+		return 0, nil
+	}
+	return s.wait(ctx)
+}
+
 // commitPut appends the only staged request, waits for the level that it needs, and completes results.
 func (s *staging) commitPut(ctx context.Context, send *Send, began time.Time, results []PutResult) error {
-	if s.append(ctx); send.Err != nil {
+	level, err := s.appendAndWait(ctx, send)
+	if send.Err != nil {
 		return send.Err
 	}
-	level, err := s.wait(ctx)
 	if s.elected && errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: %w", spool.ErrUnconfirmed, err)
 	}

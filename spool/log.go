@@ -80,6 +80,9 @@ func (s *Spool) FlushTo(ctx context.Context, end int64) error { return s.log.Wai
 // Flush is FlushTo for everything appended so far.
 func (s *Spool) Flush(ctx context.Context) error { return s.FlushTo(ctx, s.log.End()) }
 
+// FlushSoon has the records before end flushed in the background. An append does that itself, except after Batch.LeaveFlushToCaller.
+func (s *Spool) FlushSoon(end int64) { s.log.Flusher.FlushSoon(end) }
+
 // Durable returns the log offset before which all records are committed and survive a power cut.
 func (s *Spool) Durable() int64 { return s.log.Durable() }
 

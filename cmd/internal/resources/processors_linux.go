@@ -15,9 +15,9 @@ import (
 // A nearly idle process is cheaper on one processor. A system call that blocks releases the processor, as usual.
 const (
 	// A process is busy once it has used busyCPU of user time within busyWithin.
-	busyCPU, busyWithin = 20 * time.Millisecond, 200 * time.Millisecond
+	busyCPU, busyWithin = 50 * time.Millisecond, 200 * time.Millisecond
 	// It is idle again once it uses less than idleCPU in idleFor.
-	idleCPU, idleFor = 100 * time.Millisecond, 2 * time.Second
+	idleCPU, idleFor = 300 * time.Millisecond, 2 * time.Second
 )
 
 // AdaptProcessors keeps the process on one processor while it is not busy, until ctx ends. The kernel signals

@@ -60,6 +60,9 @@ func (w *writer) appendRange(b *Batch, from, to int, ordered bool) error {
 		b.fail(from, to, ErrFollower)
 		return ErrFollower
 	}
+	if !b.callerFlushes {
+		defer func() { w.log.Flusher.FlushSoon(w.log.End()) }()
+	}
 	if b.reserve == NoReserve && len(b.records(from, to)) <= maxMemberBytes {
 		return w.appendShared(b, from, to, ordered)
 	}
@@ -71,7 +74,7 @@ func (w *writer) appendRange(b *Batch, from, to int, ordered bool) error {
 		b.fail(from, to, err)
 	}
 	if b.end > 0 {
-		w.notifyAppended()
+		w.notifyWritten()
 	}
 	return err
 }

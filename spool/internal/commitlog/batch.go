@@ -27,6 +27,8 @@ type Batch struct {
 	keys     KeyScanner
 	light    []lightOffset
 	member   member
+
+	callerFlushes bool
 }
 
 // An openGroup is the start of the group between BeginGroup and EndGroup.
@@ -61,6 +63,7 @@ type Result struct {
 func (b *Batch) Reset() {
 	b.dropFrom(0, 0)
 	b.groups, b.failures, b.open, b.end, b.reserve, b.marked = 0, nil, openGroup{}, 0, NoReserve, false
+	b.callerFlushes = false
 }
 
 // Grow allocates space for further messages whose records have the given bytes in total, and for
@@ -87,6 +90,10 @@ func (b *Batch) dropFrom(first, start int) {
 // SetReserve lets the batch use space beyond the limit. It also lifts MaxMessageBytes for the
 // messages added next, because they were accepted once before.
 func (b *Batch) SetReserve(r Reserve) { b.reserve = r }
+
+// LeaveFlushToCaller keeps appends of the batch from starting the background flush, whose timer wakes an idle process even
+// after it is stopped. The caller must then flush the batch or call FlushSoon. Reset cancels it.
+func (b *Batch) LeaveFlushToCaller() { b.callerFlushes = true }
 
 // Len returns the number of messages.
 func (b *Batch) Len() int { return len(b.entries) }

@@ -24,7 +24,7 @@ type Flusher struct {
 	urgent atomic.Int32 // running calls of FlushNow
 	hurry  wake.Signal  // ends the flush window
 
-	// lazy fires lazyFlushDelay after an append, unless a flush begins first. One usually does, and then Run does not wake.
+	// lazy fires lazyFlushDelay after FlushSoon, unless a flush begins first. One usually does, and then Run does not wake.
 	lazy        *time.Timer
 	lazyStarted atomic.Bool
 
@@ -210,16 +210,27 @@ func (l *Log) Failure() error {
 
 // notifyAppended tells the parts that act next on new records.
 func (w *writer) notifyAppended() {
+	w.notifyWritten()
+	w.log.Flusher.FlushSoon(w.log.End())
+}
+
+// notifyWritten is notifyAppended without the background flush.
+func (w *writer) notifyWritten() {
 	w.log.Preparer.noteAppend()
 	if w.log.o.AsyncFlush {
 		w.log.committedSignal.Notify()
-	} else if f := &w.log.Flusher; f.lazyStarted.CompareAndSwap(false, true) {
+	}
+}
+
+// FlushSoon has the records before end flushed in the background, if they are not flushed yet.
+func (f *Flusher) FlushSoon(end int64) {
+	if !f.log.o.AsyncFlush && f.log.Flushed() < end && f.lazyStarted.CompareAndSwap(false, true) {
 		f.lazy.Reset(lazyFlushDelay)
 	}
 }
 
 // takeAppended stops the lazy timer and returns the offset up to which the caller must flush. Because of the order
-// of its steps, any append beyond that offset starts the timer again.
+// of its steps, any FlushSoon beyond that offset starts the timer again.
 func (f *Flusher) takeAppended() int64 {
 	f.lazy.Stop()
 	f.lazyStarted.Store(false)

@@ -62,7 +62,7 @@ func (w *writer) appendShared(b *Batch, from, to int, ordered bool) error {
 	if err == nil {
 		w.appendMembers(b)
 		w.unlock()
-		w.notifyAppended()
+		w.notifyWritten()
 	} else {
 		failMembers(b, err)
 	}
