@@ -1,9 +1,10 @@
 package web
 
 import (
-	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"io"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/sluicemq/sluice/internal/props/origin"
@@ -63,53 +64,64 @@ func eventOf(m *message.Message) *Event {
 	return e
 }
 
-// largeBody is the most bytes of a body that are encoded at once. As a multiple of three it needs no
-// base64 padding.
-const largeBody = 12 << 10
+const (
+	// largeBody is the most bytes of a body that need neither a lease nor a shared buffer.
+	largeBody = 12 << 10
+	// bodyPiece is the most bytes of a body that are encoded at once. As a multiple of three it needs no base64 padding.
+	bodyPiece = 3 << 10
+	// maxEscaped is the most bytes of JSON for one byte of a body.
+	maxEscaped = len(`\u0000`)
+)
 
-// encode writes e with a body as JSON. It encodes a large body piece by piece, because the text can
-// have six times its size.
+// textBuffers collect the pieces of large bodies, because each write to a response costs two system calls.
+var textBuffers = sync.Pool{New: func() any { return new([maxEscaped * largeBody]byte) }}
+
+// encode writes e, which must have no body, with a body as JSON.
 func (e *Event) encode(w io.Writer, body []byte) error {
+	text, err := json.Marshal(e)
+	if err != nil {
+		return err
+	}
+	text = text[:len(text)-len("}")]
+	if len(body) > largeBody {
+		buffer := textBuffers.Get().(*[maxEscaped * largeBody]byte)
+		defer textBuffers.Put(buffer)
+		text = append(buffer[:0], text...)
+	}
 	isText := !e.Compressed && utf8.Valid(body)
-	field := `,"body_base64":"`
-	switch {
-	case len(body) > largeBody && isText:
-		field = `,"body":"`
-	case len(body) > largeBody:
-	case isText:
-		e.Body = new(string(body))
-		return writeJSON(w, e, 0, 0)
-	default:
-		e.BodyBase64 = body
-		return writeJSON(w, e, 0, 0)
+	field, appendPiece := `,"body_base64":"`, base64.StdEncoding.AppendEncode
+	if isText {
+		field, appendPiece = `,"body":"`, appendEscaped
 	}
-	err := writeJSON(w, e, 0, len("}"))
-	if err == nil {
-		_, err = io.WriteString(w, field)
-	}
-	for len(body) > 0 && err == nil {
-		n := min(len(body), largeBody)
-		var piece any = body[:n]
-		if isText {
-			for n < len(body) && !utf8.RuneStart(body[n]) {
-				n--
+	text = append(text, field...)
+	for len(body) > 0 {
+		if len(text) >= maxEscaped*(largeBody-bodyPiece)-len(`"}`) { // the next piece may not fit
+			if err := writeText(w, text); err != nil {
+				return err
 			}
-			piece = string(body[:n])
+			text = text[:0]
 		}
-		body, err = body[n:], writeJSON(w, piece, len(`"`), len(`"`))
+		n := min(len(body), bodyPiece)
+		for isText && n < len(body) && !utf8.RuneStart(body[n]) {
+			n--
+		}
+		text = appendPiece(text, body[:n])
+		body = body[n:]
 	}
-	if err == nil {
-		_, err = io.WriteString(w, `"}`)
-	}
-	return err
+	return writeText(w, append(text, `"}`...))
 }
 
-// writeJSON writes v without the first head and the last tail bytes of its text. It escapes U+0085, at which
-// Python's clients end a line, as package json escapes all other line ends.
-func writeJSON(w io.Writer, v any, head, tail int) error {
+// writeJSON writes v on one line.
+func writeJSON(w io.Writer, v any) error {
 	text, err := json.Marshal(v)
-	if err == nil {
-		_, err = w.Write(bytes.ReplaceAll(text[head:len(text)-tail], []byte("\u0085"), []byte(`\u0085`)))
+	if err != nil {
+		return err
 	}
+	return writeText(w, text)
+}
+
+// writeText writes a part of a JSON text that ends between two characters.
+func writeText(w io.Writer, text []byte) error {
+	_, err := w.Write(escapeLineEnds(text))
 	return err
 }

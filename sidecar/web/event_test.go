@@ -3,6 +3,7 @@ package web
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"reflect"
 	"strings"
 	"testing"
@@ -41,4 +42,18 @@ func TestLargeBodiesAreEncodedInPieces(t *testing.T) {
 			t.Errorf("%s: %v; largest write %d; %.100s", name, err, out.largest, out.text.Bytes())
 		}
 	}
+}
+
+func FuzzBodyIsOneLineOfJSON(f *testing.F) {
+	f.Add("1234567\"é\\ !#[]\x1f\x7f\u0085\u2028\u2029<𝄞\n", uint16(3000))
+	f.Add("\x00", uint16(60_000))
+	f.Fuzz(func(t *testing.T, text string, repeats uint16) {
+		body := strings.Repeat(strings.ToValidUTF8(text, ""), min(int(repeats), 1<<17/(len(text)+1)))
+		var out largestWrite
+		var got Event
+		err := errors.Join(new(Event).encode(&out, []byte(body)), json.Unmarshal(out.text.Bytes(), &got))
+		if err != nil || *got.Body != body || out.largest > 6*largeBody || strings.ContainsAny(out.text.String(), "\n\r\u0085\u2028\u2029") {
+			t.Errorf("%v; largest write %d; %.100q", err, out.largest, out.text.Bytes())
+		}
+	})
 }

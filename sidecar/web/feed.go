@@ -192,7 +192,7 @@ func (f *feed) writeMessage(ctx context.Context, broker string, m *message.Messa
 func (f *feed) writeError(err error) {
 	bePatient(f.w)
 	_, _ = io.WriteString(f, "event: error\ndata: ")
-	_ = writeJSON(f, problem(protocol.AsError(err)), 0, 0)
+	_ = writeJSON(f, problem(protocol.AsError(err)))
 	_, _ = io.WriteString(f, "\n\n")
 }
 

@@ -144,7 +144,7 @@ func (o *output) writeReceived(ctx context.Context, queue *workqueue.Queue, resu
 		return writeJSON(o, struct {
 			Messages [0]Event `json:"messages"`
 			Warning  string   `json:"warning"`
-		}{Warning: protocol.AsError(result.Incomplete).Remark}, 0, 0)
+		}{Warning: protocol.AsError(result.Incomplete).Remark})
 	}
 	_, err := io.WriteString(o, `{"messages":[`)
 	for i := 0; err == nil && i < len(result.Messages); i++ {
