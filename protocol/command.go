@@ -67,6 +67,10 @@ type Command struct {
 	Body     []byte // nil when the frame has none
 	Coding   Coding
 
+	// Recycle, if not nil, offers the memory of Body for another response. Calling it is optional, and allowed once.
+	// Nothing may refer to Body afterwards.
+	Recycle func()
+
 	scratch []byte // text of unescaped strings and of encoded headers; Fields point into it
 }
 
@@ -181,6 +185,7 @@ func (c *Command) reset(header int) {
 // Clone returns a copy that shares no memory with c.
 func (c *Command) Clone() *Command {
 	n := *c
+	n.Recycle = nil
 	size := 0
 	for _, f := range c.Fields {
 		size += len(f.Key) + len(f.Value)

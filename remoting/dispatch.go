@@ -19,9 +19,9 @@ func (c *Conn) handleFrame(frame []byte) error {
 	if !c.cmd.IsResponse() {
 		c.handleRequest(&c.cmd, len(frame))
 	} else if p := c.calls.take(c.cmd.Opaque); p != nil {
-		p.done(c.cmd.Clone(), nil)
+		p.done(c.keep(&c.cmd), nil)
 	}
-	if cap(c.cmd.Fields)*fieldBytes > membudget.Allowance || c.in.small && len(c.in.buf) > smallBuffer {
+	if cap(c.cmd.Fields)*fieldBytes > membudget.Allowance {
 		c.cmd = protocol.Command{}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package remoting
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math/bits"
@@ -17,6 +18,7 @@ import (
 // The buffer doubles only when it is full, whatever length a frame declares. On a server it grows
 // to readMax at most, and only while the budget has spare memory. A frame that does not fit then is
 // a large frame: it is read into a leased buffer of its own, which is returned once it is handled.
+// With ClientOptions.SmallBuffers, so is a frame above smallBuffer.
 type frameBuffer struct {
 	buf   []byte
 	r, w  int
@@ -33,7 +35,7 @@ type frameBuffer struct {
 	spare    membudget.Lease   // for the connection's own buffer
 	lease    membudget.Lease   // for a large frame
 	large    *membudget.Buffer // buf is in it; nil unless a large frame is being read or handled
-	given    bool              // a handler keeps large
+	given    bool              // a handler or a caller keeps large
 	own      []byte            // the connection's own buffer meanwhile
 	watchdog *membudget.Watchdog
 }
@@ -60,11 +62,11 @@ func (b *frameBuffer) prepare() bool {
 			b.buf = readBuffers.Get().(*[readStart]byte)[:]
 			copy(b.buf, b.parked[:b.w])
 		}
-	case b.small && b.w == len(b.buf):
-		b.resize(max(b.frameSize(), min(2*len(b.buf), smallBuffer)))
-	case b.small && len(b.buf) >= smallBuffer:
-		if len(b.buf) > smallBuffer && (b.w < 4 || b.frameSize() <= smallBuffer) && b.w < smallBuffer {
-			b.resize(smallBuffer)
+	case b.small && b.w == len(b.buf) && b.frameSize() > smallBuffer:
+		return false
+	case b.small:
+		if b.filled && len(b.buf) < smallBuffer {
+			b.resize(2 * len(b.buf))
 		}
 	case b.w == len(b.buf):
 		size := min(2*len(b.buf), b.max)
@@ -89,6 +91,12 @@ func (b *frameBuffer) prepare() bool {
 
 // smallBuffer is the most that a connection with ClientOptions.SmallBuffers keeps, in bytes.
 const smallBuffer = 64 << 10
+
+// clientBuffers keeps the recycled buffers of clients, which have no budget. Nothing is leased from it.
+var clientBuffers = membudget.New(0)
+
+// cache returns where the buffers of large frames come from.
+func (b *frameBuffer) cache() *membudget.Budget { return cmp.Or(b.budget, clientBuffers) }
 
 var readBuffers = sync.Pool{New: func() any { return new([readStart]byte) }}
 
@@ -119,7 +127,7 @@ func (b *frameBuffer) frameSize() int { return 4 + int(binary.BigEndian.Uint32(b
 // beginLarge moves the incomplete frame into a buffer that ends with it.
 func (b *frameBuffer) beginLarge(evict func(error)) {
 	size := b.frameSize()
-	b.large, b.own = b.budget.Buffer(size), b.buf
+	b.large, b.own = b.cache().Buffer(size), b.buf
 	b.buf = b.large.Bytes[:size]
 	copy(b.buf, b.own)
 	b.watchdog = b.lease.Watch(evict)
@@ -132,7 +140,7 @@ func (b *frameBuffer) endLarge() {
 	}
 	b.watchdog.Stop()
 	if !b.given {
-		b.budget.Recycle(b.large)
+		b.cache().Recycle(b.large)
 	}
 	b.lease.Release()
 	b.buf, b.r, b.w, b.filled = b.own, 0, 0, false

@@ -94,8 +94,8 @@ func (c *Conn) lease(lease *membudget.Lease, req *protocol.Command, size int) bo
 	return false
 }
 
-// keep returns a request that stays valid. The body of a large frame is not copied; its buffer is
-// then not reused.
+// keep returns a request or response that stays valid. The body of a large frame is not copied; its buffer is
+// then reused only after Command.Recycle.
 func (c *Conn) keep(req *protocol.Command) *protocol.Command {
 	if c.in.large == nil || len(req.Body) == 0 {
 		return req.Clone()
@@ -104,6 +104,8 @@ func (c *Conn) keep(req *protocol.Command) *protocol.Command {
 	header.Body = nil
 	kept := header.Clone()
 	kept.Body, c.in.given = req.Body, true
+	cache, buffer := c.in.cache(), c.in.large
+	kept.Recycle = func() { cache.Recycle(buffer) }
 	return kept
 }
 

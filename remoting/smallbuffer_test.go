@@ -18,7 +18,9 @@ func TestSmallBufferKeepsNoLargeFrame(t *testing.T) {
 			sizes, sent = append(sizes, size), append(binary.BigEndian.AppendUint32(sent, uint32(size)), make([]byte, size)...)
 		}
 		for len(sent) > 0 {
-			b.prepare()
+			if !b.prepare() {
+				b.beginLarge(nil)
+			}
 			n := copy(b.buf[b.w:], sent[:1+random.IntN(len(sent))])
 			if n == 0 {
 				t.Fatalf("a buffer of %d bytes has no space for a read", len(b.buf))
@@ -30,6 +32,7 @@ func TestSmallBufferKeepsNoLargeFrame(t *testing.T) {
 					t.Fatalf("a frame of %d bytes, want %d: %v", len(frame), sizes[0], err)
 				}
 				sizes = sizes[1:]
+				b.endLarge()
 			}
 		}
 		if b.prepare(); len(sizes) > 0 || len(b.buf) > smallBuffer {

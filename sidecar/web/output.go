@@ -38,8 +38,13 @@ func (o *output) Write(p []byte) (int, error) {
 
 // reserve replaces the lease by one for a batch of the given bytes, and watches the client while it holds them.
 func (o *output) reserve(ctx context.Context, bytes int) error {
+	return o.reserveFor(ctx, bytes, bytes)
+}
+
+// reserveFor is reserve for a batch in which no message has more than largest bytes.
+func (o *output) reserveFor(ctx context.Context, bytes, largest int) error {
 	o.batchBytes = bytes
-	size := min(4*bytes, bytes+o.o.MaxMessage) // bodies may be compressed
+	size := bytes + min(3*largest, o.o.MaxMessage) // one body at a time is decompressed or encoded
 	o.release()
 	if size <= membudget.Allowance {
 		return nil

@@ -96,7 +96,7 @@ func (d *Door) receive(w http.ResponseWriter, r *http.Request, c ingest.Client, 
 	request := workqueue.Request{
 		Max: q.count("max", 1, popclient.MaxBatch), Wait: q.duration("wait", defaultWait, 0, maxWait),
 		Invisible: q.duration("invisible", defaultInvisible, minInvisible, popclient.MaxInvisible),
-		Reserve:   func(bytes int) { _ = out.reserve(r.Context(), bytes) }, // it fails if the client has gone, which writeReceived notices
+		Reserve:   func(bytes, largest int) { _ = out.reserveFor(r.Context(), bytes, largest) }, // it fails if the client has gone, which writeReceived notices
 	}
 	if q.err != nil {
 		return q.err
@@ -115,6 +115,7 @@ func (d *Door) receive(w http.ResponseWriter, r *http.Request, c ingest.Client, 
 	if err != nil {
 		return err
 	}
+	defer result.Recycle()
 	d.partAtStop(w)
 	if out.writeReceived(r.Context(), queue, result) != nil {
 		out.release()

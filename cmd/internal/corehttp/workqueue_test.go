@@ -120,6 +120,20 @@ func TestWaitingReceiveGetsALargeMessageAtOnce(t *testing.T) {
 	})
 }
 
+// Each receive takes several pops, into memory that earlier ones have used.
+func TestReceiveOfLargeMessagesEndsAtItsLimits(t *testing.T) {
+	onCoreAndEdge(t, func(_ *testing.T, w, _ worker) {
+		var bodies []string
+		for letter := 'a'; letter <= 'z'; letter++ {
+			bodies = append(bodies, strings.Repeat(string(letter), 50_000))
+		}
+		w.post(w.host+messages+"?split=lines", strings.Join(bodies, "\n")).want(http.StatusOK)
+		w.receive("max=3", bodies[:3]...)
+		w.receive("max=32", bodies[3:23]...)
+		w.receive("max=32", bodies[23:]...)
+	})
+}
+
 func TestMistakesOfWorkersNameTheirCause(t *testing.T) {
 	onCoreAndEdge(t, func(_ *testing.T, w, _ worker) {
 		w.post(w.host+"/v1/topics/misspelt/groups/g/receive?wait=0s", "").want(http.StatusOK, `"messages":[]`, "topic misspelt does not exist")

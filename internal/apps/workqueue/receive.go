@@ -22,16 +22,20 @@ const (
 	retryWait = 500 * time.Millisecond
 	// leastPause lies between a look that finds nothing and the next, whatever the brokers notify.
 	leastPause = 10 * time.Millisecond
-	// maxOrderedBytes ends a series of ordered pops. A broker has the same limit for one pop.
-	maxOrderedBytes = 256 << 10
+	// maxSeriesBytes ends a series of pops. A broker puts at most 256 KiB into one, or one larger message.
+	maxSeriesBytes = 768 << 10
+	// largePop is the size from which a pop may have ended at that limit, in bytes. After a smaller one the
+	// broker rarely has more, unless the group is ordered.
+	largePop = 128 << 10
 )
 
 // A Request is what a receive asks for.
 type Request struct {
 	Max             int // up to popclient.MaxBatch
 	Wait, Invisible time.Duration
-	// Reserve leases the memory of the messages that have been popped. It may wait until the client has gone.
-	Reserve func(bytes int)
+	// Reserve leases the memory of the messages that have been popped, of which none has more than largest bytes.
+	// It may wait until the client has gone.
+	Reserve func(bytes, largest int)
 }
 
 // A Result is the outcome of a receive that has not failed.
@@ -39,6 +43,17 @@ type Result struct {
 	Messages []popclient.Received
 	// Incomplete says why there may be messages although none was found. Otherwise it is nil.
 	Incomplete error
+
+	responses []*protocol.Command // that Messages alias
+}
+
+// Recycle offers the memory of the messages for reuse. Nothing may refer to them afterwards.
+func (r Result) Recycle() {
+	for _, resp := range r.responses {
+		if resp.Recycle != nil {
+			resp.Recycle()
+		}
+	}
 }
 
 // A source is a broker that has had no message.
@@ -52,9 +67,9 @@ type source struct {
 type receive struct {
 	*Queue
 	Request
-	Messages []popclient.Received
-	first    string   // the broker to look at first
-	empty    []source // of the last look
+	Result
+	first string   // the broker to look at first
+	empty []source // of the last look
 }
 
 // Receive returns the messages of one broker as soon as there are any, and none once the wait is over or ctx has ended.
@@ -66,7 +81,7 @@ func (q *Queue) Receive(ctx context.Context, request Request) (Result, error) {
 		left := time.Until(end)
 		switch {
 		case len(r.Messages) > 0 || ctx.Err() != nil:
-			return Result{Messages: r.Messages}, nil
+			return r.Result, nil
 		case session.IsPermanent(err) && len(r.empty) == 0: // otherwise the brokers disagree, as after the restore of one
 			return Result{}, err
 		case left > 0 && err != nil:
@@ -84,6 +99,7 @@ func (q *Queue) Receive(ctx context.Context, request Request) (Result, error) {
 // look pops at each broker until one has messages. Its error is that of a broker that could not be asked.
 func (r *receive) look(ctx context.Context) (failed error) {
 	r.empty = nil
+	r.responses = nil
 	brokers, err := r.brokers(ctx)
 	if err != nil {
 		return err
@@ -149,19 +165,23 @@ func (r *receive) lookAt(ctx context.Context, master *lookup.Broker) error {
 		return err
 	}
 	defer release()
-	pops, each := 1, r.Max
+	each, least := r.Max, largePop
 	if group.ConsumeMessageOrderly {
-		pops, each = r.Max, 1
+		each, least = 1, 1
 	}
-	bytes := 0
-	for found := true; found && pops > 0 && bytes < maxOrderedBytes; pops-- {
+	var bytes, largest int
+	for range r.Max {
 		var size int
-		size, err = r.pop(context.WithoutCancel(ctx), master, group, each) // the caller releases what its client does not get
-		bytes, found = bytes+size, size > 0
+		size, err = r.pop(context.WithoutCancel(ctx), master, group, min(each, r.Max-len(r.Messages))) // the caller releases what its client does not get
+		bytes += size
+		largest = max(largest, size)
+		if err != nil || size < least || bytes >= maxSeriesBytes || len(r.Messages) >= r.Max {
+			break
+		}
 	}
 	switch {
 	case len(r.Messages) > 0:
-		r.Reserve(bytes)
+		r.Reserve(bytes, largest)
 	case err == nil:
 		r.empty = append(r.empty, source{master, group.ConsumeMessageOrderly})
 	}
@@ -183,6 +203,7 @@ func (r *receive) pop(ctx context.Context, master *lookup.Broker, group *protoco
 	if err != nil {
 		return 0, err
 	}
+	r.responses = append(r.responses, resp)
 	popped, err := popclient.Decode(h, sent, master.Name, resp)
 	r.Messages = append(r.Messages, r.pops().DropExhausted(ctx, group, popped)...)
 	return len(resp.Body), err
