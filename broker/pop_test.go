@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sluicemq/sluice/internal/rocketmq/popext"
 	"github.com/sluicemq/sluice/internal/testing/fixture"
 	"github.com/sluicemq/sluice/protocol"
 	"github.com/sluicemq/sluice/protocol/message"
@@ -386,6 +387,26 @@ func testBatchAck(t *testing.T) {
 	wantBodies(t, "came again", again.messages, numbered(10, 11))
 	e.want(e.call(protocol.BatchAckMessage, nil, []byte("{}")), protocol.NoMessage)
 	e.want(e.call(protocol.BatchAckMessage, nil, []byte(`{"acks":[{"c":"g","t":"T","r":"7","b":"AQ=="}]}`)), protocol.InvalidParameter)
+}
+
+func TestMoreOffsetsEndBeforeOneThatIsIllegal(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		e := start(t, t.TempDir(), nil)
+		e.createTopic("T", 1)
+		e.fill("T", 0, 4, "")
+		time.Sleep(time.Second) // a pop in the millisecond of the start may be one from before it
+		got := e.pop(popHeader("T", 4, ample, 0))
+		for offsets, want := range map[string]string{"1 2 ": "aa", "1 4 3 ": "a", "-1 3 ": "", "x 3 ": ""} {
+			req := protocol.NewRequest(protocol.AckMessage, ackHeader(t, "T", got.handles[0]), nil)
+			req.AddField(popext.Strict, "true")
+			req.AddField(popext.MoreOffsets, offsets)
+			resp, err := e.client.Call(t.Context(), e.addr, req)
+			if err != nil || resp.Err() != nil || string(resp.Body) != want {
+				t.Errorf("offsets %q: %+v, %v; want the results %q", offsets, resp, err, want)
+			}
+		}
+		wantBodies(t, "came again", e.popUntil(popHeader("T", 32, time.Minute, time.Second), 1).messages, numbered(3, 4))
+	})
 }
 
 // splitInfo takes one of the texts of a pop's answer apart.

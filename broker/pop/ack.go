@@ -1,7 +1,10 @@
 package pop
 
 import (
+	"bytes"
+	"errors"
 	"math/bits"
+	"strconv"
 	"time"
 
 	"github.com/sluicemq/sluice/internal/rocketmq/popext"
@@ -9,27 +12,47 @@ import (
 	"github.com/sluicemq/sluice/remoting"
 )
 
-// errExpired is the response to a strict acknowledgement that may have come too late.
-var errExpired = protocol.Errorf(protocol.NoMessage, "the receipt handle has expired, so the message may be delivered again")
+// ErrExpired is the response to a strict acknowledgement that may have come too late.
+var ErrExpired = protocol.Errorf(protocol.NoMessage, "the receipt handle has expired, so the message may be delivered again")
 
 // acknowledge answers 200051. To acknowledge twice, or when the message is visible again,
 // is no error, unless the request has popext.Strict.
 func (s *stream) acknowledge(req *protocol.Command, w *remoting.Writer) {
 	_, strict := req.Fields.Get(popext.Strict)
-	err := s.ackRequest(req, strict)
+	err := req.DecodeHeader(&s.ack)
+	if err == nil {
+		err = s.ackHeader(&s.ack, strict)
+	}
 	if err != nil || !strict || req.IsOneWay() {
 		s.answer(req, w, err)
 		return
 	}
 	f := protocol.BeginFrame(w.Buf, req.Coding, int32(protocol.Success), protocol.FlagResponse, req.Opaque, popext.Strict)
-	w.Buf = f.End(f.BeginBody())
+	w.Buf = f.End(s.ackMore(f.BeginBody(), req))
 }
 
-func (s *stream) ackRequest(req *protocol.Command, strict bool) error {
-	h := &s.ack
-	if err := req.DecodeHeader(h); err != nil {
-		return err
+// ackMore acknowledges the popext.MoreOffsets of the request in s.ack, and appends their results.
+func (s *stream) ackMore(results []byte, req *protocol.Command) []byte {
+	offsets, _ := req.Fields.Get(popext.MoreOffsets)
+	for word := range bytes.FieldsSeq(offsets) {
+		var err error
+		s.ack.Offset, err = strconv.ParseInt(string(word), 10, 64)
+		if err == nil {
+			err = s.ackHeader(&s.ack, true)
+		}
+		switch {
+		case err == nil:
+			results = append(results, popext.Acknowledged)
+		case errors.Is(err, ErrExpired):
+			results = append(results, popext.Expired)
+		default:
+			return results
+		}
 	}
+	return results
+}
+
+func (s *stream) ackHeader(h *protocol.AckMessageRequest, strict bool) error {
 	handle, p, err := s.delivered(h)
 	if err != nil {
 		return err
@@ -73,7 +96,7 @@ func (s *Service) ackOne(p place, h *protocol.PopHandle, offset int64, strict bo
 		return nil
 	}
 	if committed, _ := s.Offsets.Query(p.topic, p.group, p.queue); !final || offset >= committed {
-		return errExpired
+		return ErrExpired
 	}
 	return nil
 }
@@ -130,7 +153,7 @@ func (s *Service) ackOrdered(p place, popTime, offset int64, strict bool) error 
 	defer s.unlock(s.lock(p))
 	var late error
 	if strict {
-		late = errExpired
+		late = ErrExpired
 	}
 	committed, _ := s.Offsets.Query(p.topic, p.group, p.queue)
 	o := s.orders.get(p)
@@ -186,7 +209,7 @@ func (s *stream) change(req *protocol.Command, h *protocol.ChangeInvisibleTimeRe
 	_, unsent := req.Fields.Get(popext.Unsent)
 	if handle.ReviveQueueID == protocol.PopOrdered {
 		if changed := s.changeOrdered(p, handle.PopTime, h.Ack.Offset, h.InvisibleTime, unsent); strict && !changed {
-			return answer, errExpired
+			return answer, ErrExpired
 		}
 		if committed, _ := s.Offsets.Query(p.topic, p.group, p.queue); h.Ack.Offset >= committed {
 			*answer = protocol.ChangeInvisibleTimeResponse{

@@ -141,13 +141,7 @@ func malformed(format string, args ...any) error {
 // refuse answers with an error. Retry-After is there exactly when it is right to send again.
 func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	e := protocol.AsError(err)
-	status, wait := statusOf(e.Code)
-	if own, ok := errors.AsType[*statusError](err); ok {
-		status = own.status
-	}
-	if errors.Is(err, landing.ErrConflict) {
-		status = http.StatusUnprocessableEntity
-	}
+	status, wait := statusOfError(err)
 	if status == http.StatusUnsupportedMediaType && w.Header().Get("Accept-Encoding") == "" {
 		w.Header().Set("Accept-Encoding", "gzip, zstd")
 	}
@@ -157,17 +151,33 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if partial, ok := errors.AsType[*partlyStored](err); ok {
 		e = &protocol.Error{Code: e.Code, Remark: partial.Error()}
 	}
-	if ingest.IsUnavailable(err) {
-		status, wait = http.StatusServiceUnavailable, time.Second
-	}
 	if ingest.Unauthenticated(err) && (clientOf(r).User == "" || fromSidecar(r)) { // a sidecar slows down after 401
 		status = http.StatusUnauthorized
 		w.Header().Set("WWW-Authenticate", `Basic realm="sluice"`)
 	}
-	if wait = max(wait, ingest.RetryAfter(err)); wait > 0 {
+	setRetryAfter(w, wait)
+	answer(w, status, problem(e))
+}
+
+func setRetryAfter(w http.ResponseWriter, wait time.Duration) {
+	if wait > 0 {
 		w.Header().Set("Retry-After", strconv.FormatInt(int64((wait+time.Second-1)/time.Second), 10))
 	}
-	answer(w, status, problem(e))
+}
+
+// statusOfError is statusOf for an error, which may say more than its code.
+func statusOfError(err error) (int, time.Duration) {
+	status, wait := statusOf(protocol.AsError(err).Code)
+	if own, ok := errors.AsType[*statusError](err); ok {
+		status = own.status
+	}
+	if errors.Is(err, landing.ErrConflict) {
+		status = http.StatusUnprocessableEntity
+	}
+	if ingest.IsUnavailable(err) {
+		status, wait = http.StatusServiceUnavailable, time.Second
+	}
+	return status, max(wait, ingest.RetryAfter(err))
 }
 
 func problem(e *protocol.Error) any { return map[string]any{"error": e.Remark, "code": int32(e.Code)} }

@@ -89,6 +89,27 @@ paths:
                   messages: {type: array, items: {$ref: "#/components/schemas/Received"}}
                   warning: {type: string, description: "Why an empty list may not be the whole truth. The topic does not exist, or a broker group is away or rejects what another accepts."}
         default: {$ref: "#/components/responses/Error"}
+  /v1/topics/{topic}/groups/{group}/ack:
+    parameters: [$ref: "#/components/parameters/topic", $ref: "#/components/parameters/group"]
+    post:
+      operationId: acknowledgeAll
+      tags: [work queue]
+      summary: Finish with several messages
+      description: Each handle succeeds or fails by itself, as with `/ack/{handle}`. The body may have 16 KiB.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {type: object, required: [handles], additionalProperties: false, properties: {handles: {type: array, maxItems: 32, items: {type: string}}}}
+      responses:
+        "200":
+          description: A result for each handle, in their order.
+          headers:
+            Retry-After: {schema: {type: integer}, description: Present if a result is 429 or 503. Repeat the request after so many seconds.}
+          content:
+            application/json:
+              schema: {type: object, required: [results], properties: {results: {type: array, items: {$ref: "#/components/schemas/AckResult"}}}}
+        default: {$ref: "#/components/responses/Error"}
   /v1/topics/{topic}/groups/{group}/ack/{handle}:
     parameters: &delivery [$ref: "#/components/parameters/topic", $ref: "#/components/parameters/group", $ref: "#/components/parameters/handle"]
     post:
@@ -358,6 +379,14 @@ components:
       properties:
         error: {type: string}
         code: {type: integer, description: RocketMQ's response code.}
+    AckResult:
+      type: object
+      description: The response that the handle would have got alone. Unless the status is 204, it has the fields of an `Error`.
+      required: [status]
+      properties:
+        status: {type: integer, description: "204: done. 409: the delivery has ended. 400: the handle is not one of this topic and group."}
+        error: {type: string}
+        code: {type: integer}
     Line:
       type: object
       description: One line of a batch. It has either `body` or `body_base64`. A field that is null counts as absent.

@@ -24,6 +24,7 @@ const (
 func (d *Door) mountWorkQueue() {
 	const group = "POST /v1/topics/{topic}/groups/{group}"
 	d.handle(group+"/receive", d.aboutQueue(d.receive))
+	d.handle(group+"/ack", d.aboutQueue(d.acknowledgeAll))
 	d.handle(group+"/ack/{handle}", d.aboutDelivery(acknowledgeDelivery))
 	d.handle(group+"/extend/{handle}", d.aboutDelivery(extendDelivery))
 	d.handle(group+"/return/{handle}", d.aboutDelivery(returnDelivery))

@@ -21,7 +21,7 @@ func rightForm(r *http.Request) string {
 	case subtree != nil && subtree[1] == "files":
 		return "upload a file with PUT /v1/topics/TOPIC/files/NAME, as curl -T does"
 	case subtree != nil:
-		return "below /v1/topics/TOPIC/groups/GROUP, POST to /receive, /ack/HANDLE, /extend/HANDLE or /return/HANDLE; " +
+		return "below /v1/topics/TOPIC/groups/GROUP, POST to /receive, /ack, /ack/HANDLE, /extend/HANDLE or /return/HANDLE; " +
 			"or consume with GET /v1/topics/TOPIC/events?group=GROUP, and commit with POST /v1/topics/TOPIC/groups/GROUP/position"
 	case strings.HasPrefix(r.URL.Path, "/v1/edges/"):
 		return "only a core serves /v1/edges/ID/commands; here, consume the topic commands"

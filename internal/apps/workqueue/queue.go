@@ -5,7 +5,6 @@ package workqueue
 import (
 	"context"
 	"encoding/base64"
-	"fmt"
 	"hash/crc32"
 	"strconv"
 	"strings"
@@ -49,7 +48,7 @@ func Attempt(r *popclient.Received) int32 { return max(r.Message.ReconsumeTimes+
 // Handle returns the receipt handle of a message, which fits into a path. Its checksum covers the topic and the group,
 // because a broker cannot tell the handle of another group from one whose message is acknowledged.
 func (q *Queue) Handle(r *popclient.Received) string {
-	text := fmt.Sprint(Attempt(r), " ", r.Handle())
+	text := strconv.Itoa(int(Attempt(r))) + " " + r.Handle()
 	return base64.RawURLEncoding.EncodeToString([]byte(q.checksum(text) + " " + text))
 }
 
@@ -81,6 +80,25 @@ func (q *Queue) pops() popclient.Requester {
 // Acknowledge ends a message's deliveries. It fails with protocol.NoMessage if the message may come again.
 func (q *Queue) Acknowledge(ctx context.Context, d Delivery) error {
 	return q.pops().Acknowledge(ctx, d.popped)
+}
+
+// AcknowledgeAll is ParseHandle and Acknowledge for each of some handles, and returns the error of each.
+func (q *Queue) AcknowledgeAll(ctx context.Context, handles []string) []error {
+	acks := make([]popclient.Ack, len(handles))
+	var valid []*popclient.Ack
+	for i, handle := range handles {
+		d, err := q.ParseHandle(handle)
+		acks[i] = popclient.Ack{Delivery: d.popped, Err: err}
+		if err == nil {
+			valid = append(valid, &acks[i])
+		}
+	}
+	q.pops().AcknowledgeAll(ctx, valid)
+	errs := make([]error, len(acks))
+	for i := range acks {
+		errs[i] = acks[i].Err
+	}
+	return errs
 }
 
 // Hide makes a message visible after a duration from now. It fails with protocol.NoMessage if the delivery has ended.

@@ -79,11 +79,17 @@ func flag(name string) protocol.Field {
 
 // Acknowledge fails if the message may be delivered again.
 func (request Requester) Acknowledge(ctx context.Context, d *Delivery) error {
-	resp, err := request(ctx, d.topic, d.Broker(), protocol.AckMessage, new(d.ackRequest()), flag(popext.Strict))
+	_, err := request.acknowledge(ctx, d)
+	return err
+}
+
+// acknowledge is Acknowledge with further fields. It also returns the response, if there is one.
+func (request Requester) acknowledge(ctx context.Context, d *Delivery, fields ...protocol.Field) (*protocol.Command, error) {
+	resp, err := request(ctx, d.topic, d.Broker(), protocol.AckMessage, new(d.ackRequest()), append(fields, flag(popext.Strict))...)
 	if err != nil || resp.Remark == popext.Strict {
-		return err
+		return resp, err
 	}
-	return d.checkCurrent()
+	return resp, d.checkCurrent()
 }
 
 // Hide makes a message visible after a duration from now, and updates d. Its earlier handles stay valid.

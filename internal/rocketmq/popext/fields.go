@@ -1,4 +1,4 @@
-// Package popext names the ext fields that a gRPC endpoint adds to requests of the pop family, so that the broker
+// Package popext names the ext fields that a gRPC or HTTP endpoint adds to requests of the pop family, so that the broker
 // keeps all state of its consumers. Apache's brokers and earlier releases ignore them. Durations are in ms.
 package popext
 
@@ -18,7 +18,17 @@ const (
 	// Strict makes an acknowledgement fail if the message may be delivered again, and a change of the invisible
 	// time if it has no effect. It is also the remark of an acknowledgement that has passed this check.
 	Strict = "SLUICE_STRICT"
+	// MoreOffsets has further offsets of the same pop and queue, each followed by a space. If a strict acknowledgement
+	// succeeds, the broker goes on with these, and its response has one byte for each: Acknowledged or Expired.
+	// It stops before an offset that fails for another cause.
+	MoreOffsets = "SLUICE_MORE_OFFSETS"
 	// Unsent says that a change of the invisible time returns a message whose response could not be written. It
 	// fails if the pop has been repeated since, because the consumer may then have the message.
 	Unsent = "SLUICE_UNSENT"
+)
+
+// The results for MoreOffsets.
+const (
+	Acknowledged = 'a'
+	Expired      = 'e'
 )
