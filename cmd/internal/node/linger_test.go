@@ -90,3 +90,20 @@ func TestATickIsOneWriteEachWay(t *testing.T) {
 		must(t, err)
 	})
 }
+
+func TestAMessageThatIsAcknowledgedAsWrittenIsFlushedAndForwarded(t *testing.T) {
+	fixture.Slow(t)
+	fixture.Bubble(t, func(t *testing.T) {
+		network := memnet.New()
+		nodetest.Start(t, network, t.TempDir(), "roles=namesrv,broker")
+		edge := nodetest.Start(t, network, t.TempDir(), "roles=sidecar", "sidecar.streams=[{name: default, ack: written}]")
+		for want := uint64(1); want <= 3; want++ {
+			time.Sleep(1100 * time.Millisecond) // out of step with the store's own chores
+			post(t, network, edge, "reading")
+			time.Sleep(100 * time.Millisecond)
+			if got := edge.Sidecar().Status().Upstreams[0].Sender.Stored; got != want {
+				t.Fatalf("%d messages are forwarded, want %d", got, want)
+			}
+		}
+	})
+}
