@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sluicemq/sluice/internal/text/glob"
 	"github.com/sluicemq/sluice/internal/text/hint"
 )
 
@@ -137,7 +138,7 @@ func (k *checker) lanes(s Forwarding) {
 		k.clash(routesKey, upstreamsKey, `must be given for several upstreams, as in routes: [{topics: ["*"], upstream: %s}]`, sortedKeys(s.Upstreams)[0])
 		return
 	}
-	earlier := map[string][]string{} // patterns by upstream
+	earlier := map[string]*glob.List{} // patterns by upstream
 	for i, lane := range s.Routes {
 		key := fmt.Sprintf("%s[%d]", s.RoutesKey(), i)
 		if _, ok := s.Upstreams[lane.Upstream]; !ok {
@@ -148,13 +149,17 @@ func (k *checker) lanes(s Forwarding) {
 		if len(lane.Topics) == 0 {
 			k.failf(key+".topics", "want at least one topic or pattern")
 		}
+		if earlier[lane.Upstream] == nil {
+			earlier[lane.Upstream] = &glob.List{}
+		}
 		for _, pattern := range lane.Topics {
+			by, _ := earlier[lane.Upstream].First(pattern) // see covered
 			if err := checkPattern(pattern); err != nil {
 				k.failf(key+".topics", "%s", err)
-			} else if by := covered(pattern, earlier[lane.Upstream]); by != "" {
+			} else if by != "" {
 				k.failf(key+".topics", "%q has no effect: the earlier pattern %q sends the same topics to %s", pattern, by, lane.Upstream)
 			}
-			earlier[lane.Upstream] = append(earlier[lane.Upstream], pattern)
+			earlier[lane.Upstream].Add(pattern)
 		}
 	}
 }

@@ -103,10 +103,11 @@ func (s *Sidecar) StreamSettings() streams.Settings {
 
 func (k *checker) streams(s *Sidecar) {
 	settings := s.StreamSettings()
+	wrong, err := settings.CheckPolicies()
 	for i := range s.Streams {
 		key := fmt.Sprintf("sidecar.streams[%d]", i)
 		k.stream(key, &s.Streams[i], s)
-		if err := (streams.Settings{Policies: settings.Policies[:i+1]}).Check(); err != nil {
+		if i == wrong {
 			k.failf(key, "%s", err)
 			return
 		}

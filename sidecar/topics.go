@@ -81,8 +81,9 @@ func (s *Sidecar) rekeyedTopics(next streams.Settings) (rekeyed []string) {
 	if reflect.DeepEqual(next.Policies, s.settings.Load().Streams.Policies) {
 		return nil
 	}
+	index := next.Index()
 	for topic := range s.engine.Topics().View().All() {
-		was, will := s.router.Streams.Policy(topic), next.Of(topic).WithDefaults(0)
+		was, will := s.router.Streams.Policy(topic), index.Of(topic).WithDefaults(0)
 		if was.OrderingKey != will.OrderingKey || was.KeyField != will.KeyField {
 			rekeyed = append(rekeyed, topic)
 		}

@@ -132,9 +132,10 @@ func (s *scenario) add(stream string, f simulate.Flow) error {
 	if slices.ContainsFunc(s.Flows, func(other simulate.Flow) bool { return other.Policy.Name == stream }) {
 		return fmt.Errorf("stream %s is given twice; give its sum", stream)
 	}
+	index := settings.Index()
 	for _, lane := range s.config.Lanes {
 		takes := slices.ContainsFunc(lane.Topics, func(pattern string) bool {
-			return settings.Of(pattern).Name == stream || slices.ContainsFunc(f.Policy.Topics, func(own string) bool { return overlap(pattern, own) })
+			return index.Of(pattern).Name == stream || slices.ContainsFunc(f.Policy.Topics, func(own string) bool { return overlap(pattern, own) })
 		})
 		if takes && !slices.Contains(f.Links, lane.Upstream) {
 			f.Links = append(f.Links, lane.Upstream)

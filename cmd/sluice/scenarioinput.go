@@ -28,8 +28,9 @@ func (s *scenario) costOf(stream string) inputCost {
 
 // inputOf returns the costliest input that the configuration directs to a stream, or else HTTP.
 func (s *scenario) inputOf(stream string) string {
-	d, settings := &s.config.Doors, s.config.StreamSettings()
-	has := func(topic string) bool { return settings.Of(topic).Name == stream }
+	d := &s.config.Doors
+	index := s.config.StreamSettings().Index()
+	has := func(topic string) bool { return index.Of(topic).Name == stream }
 	switch {
 	case slices.ContainsFunc(d.Tail.Files, func(f configs.TailFiles) bool { return has(f.Topic) }):
 		return "tail"

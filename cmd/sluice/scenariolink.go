@@ -21,10 +21,10 @@ func (s *scenario) filteredShare(before, now *status.Report, stream, upstream st
 		return 0
 	}
 	var filtered, passed int64
-	settings := s.config.StreamSettings()
+	index := s.config.StreamSettings().Index()
 	for sign, report := range map[int64]*status.Report{-1: before, 1: now} {
 		for _, l := range report.Lanes {
-			if l.Upstream == upstream && settings.Of(l.Topic).Name == stream {
+			if l.Upstream == upstream && index.Of(l.Topic).Name == stream {
 				filtered += sign * l.Filtered
 				passed += sign * (l.Forwarded + min(l.Backlog, 1)) // an outage stops a lane at a message that has passed
 			}

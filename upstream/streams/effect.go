@@ -34,7 +34,8 @@ type load struct {
 
 // Effects says what Apply would do to held messages, sorted by stream. It has no effect.
 func (t *Table) Effects(s Settings) []Effect {
-	policies := complete(s.Policies)
+	index := s.Index()
+	policies := index.policies
 	for i := range policies {
 		policies[i] = policies[i].WithDefaults(t.maxBytes)
 	}
@@ -44,8 +45,8 @@ func (t *Table) Effects(s Settings) []Effect {
 		if a.held.messages == 0 {
 			continue
 		}
-		i := match(policies, a.queue.Topic())
-		if t.fateLocked(a, s, &policies[i], sums) {
+		i := index.position(a.queue.Topic())
+		if t.fateLocked(a, s, index, &policies[i], sums) {
 			l, age := loads[i], t.Age(a.first)
 			age = clock.Age{Certain: max(age.Certain, l.oldest.Certain), Apparent: max(age.Apparent, l.oldest.Apparent)}
 			loads[i] = load{l.plus(a.held), age, l.changed || !reflect.DeepEqual(a.stream.Policy(), &policies[i])}
@@ -67,13 +68,13 @@ func (t *Table) Effects(s Settings) []Effect {
 }
 
 // fateLocked adds to sums what becomes of an account's messages, and says whether they come under next.
-func (t *Table) fateLocked(a *account, s Settings, next *Policy, sums map[Effect]amount) bool {
+func (t *Table) fateLocked(a *account, s Settings, index *Index, next *Policy, sums map[Effect]amount) bool {
 	name := a.stream.Policy().Name
 	add := func(e Effect, some amount) {
 		e.Stream = name
 		sums[e] = sums[e].plus(some)
 	}
-	if how := s.Removed[name]; !s.has(name) && how != Transfer {
+	if how := s.Removed[name]; !index.Has(name) && how != Transfer {
 		switch {
 		case how == Discard:
 			add(Effect{What: "are discarded", Loses: true}, a.held)

@@ -13,43 +13,31 @@ var gapPolicy = Policy{Name: GapStream, Topics: []string{GapTopic}, MaxBytes: 16
 // A layout says which stream a topic is in. It is replaced, never changed.
 type layout struct {
 	streams  []*Stream          // gaps, the configured ones, default, the draining ones
-	policies []Policy           // of the same, up to default
+	*Index                      // of the same, up to default
 	draining map[string]*Stream // by topic
-}
-
-// complete adds the built-in streams to configured ones, in the order in which they are asked.
-func complete(policies []Policy) []Policy {
-	all := append([]Policy{gapPolicy}, policies...)
-	if all[len(all)-1].Name != DefaultStream {
-		all = append(all, Policy{Name: DefaultStream})
-	}
-	return all
-}
-
-// match is the index of a topic's policy in a complete list.
-func match(policies []Policy, topic string) (i int) {
-	for !policies[i].Matches(topic) {
-		i++
-	}
-	return i
 }
 
 func (l *layout) of(topic string) *Stream {
 	if s := l.draining[topic]; s != nil {
 		return s
 	}
-	return l.streams[match(l.policies, topic)]
+	return l.streams[l.position(topic)]
 }
 
 // install replaces the layout. Accounts take what they hold, and what is under way to them, along.
 func (t *Table) install(policies, draining []Policy) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	old, l := t.layout.Load(), &layout{policies: complete(policies), draining: map[string]*Stream{}}
+	old := t.layout.Load()
+	existing := make(map[string]*Stream, len(old.streams))
+	for _, s := range old.streams {
+		existing[s.Policy().Name] = s
+	}
+	l := &layout{Index: Settings{Policies: policies}.Index(), draining: map[string]*Stream{}}
 	for i, p := range slices.Concat(l.policies, draining) {
-		s := &Stream{}
-		if at := slices.IndexFunc(old.streams, func(s *Stream) bool { return s.Policy().Name == p.Name }); at >= 0 {
-			s = old.streams[at]
+		s := existing[p.Name]
+		if s == nil {
+			s = &Stream{}
 		}
 		p = p.WithDefaults(t.maxBytes)
 		s.policy.Store(&p)

@@ -50,24 +50,25 @@ func (t *Table) agreed(s *Stream) dropRule {
 	l := t.layout.Load()
 	draining := slices.Contains(l.streams[len(l.policies):], s)
 	for _, peer := range peers {
-		if draining && !peer.has(s.Policy().Name) { // as master it would read the same policy from the ledger
+		index := peer.Index()
+		if draining && !index.Has(s.Policy().Name) { // as master it would read the same policy from the ledger
 			rules = append(rules, own)
 		} else {
-			rules = append(rules, peer.dropRule(topics))
+			rules = append(rules, index.dropRule(topics))
 		}
 	}
 	return own.and(majorityRule(rules))
 }
 
-// dropRule returns the rule that drops only what the settings do in all of the topics. A peer may assign
+// dropRule returns the rule that drops only what the policies do in all of the topics. A peer may assign
 // them to other streams than this replica does.
-func (s Settings) dropRule(topics []string) dropRule {
-	rule, policies := dropRule{sheds: true}, complete(s.Policies)
+func (x *Index) dropRule(topics []string) dropRule {
+	rule := dropRule{sheds: true}
 	if len(topics) == 0 {
 		return dropsNothing
 	}
 	for _, topic := range topics {
-		rule = rule.and(policies[match(policies, topic)].dropRule())
+		rule = rule.and(x.policies[x.position(topic)].dropRule())
 	}
 	return rule
 }

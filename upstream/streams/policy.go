@@ -106,14 +106,6 @@ func (p Policy) WithDefaults(storeBytes int64) Policy {
 	return p
 }
 
-// Matches tells whether one of the patterns fits a topic, or it is the retry topic of one of RetainFor.
-func (p *Policy) Matches(topic string) bool {
-	return p.Name == DefaultStream || isLocal(topic) && p.groupsOf(topic) != nil || slices.ContainsFunc(p.Topics, func(pattern string) bool {
-		ok, _ := path.Match(pattern, topic)
-		return ok
-	})
-}
-
 // groupsOf returns the groups that the messages of one of its topics are held for.
 // The retry topics of pop consumers, whose names also have the topic, and dead-letter topics are retained for no group.
 func (p *Policy) groupsOf(topic string) []string {

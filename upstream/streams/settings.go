@@ -28,13 +28,12 @@ type Settings struct {
 
 // Check finds what is wrong with the settings by themselves.
 func (s Settings) Check() error {
-	for i := range s.Policies {
-		if err := cmp.Or(s.Policies[i].check(), checkPlace(&s.Policies[i], s.Policies[:i])); err != nil {
-			return fmt.Errorf("stream %q: %w", s.Policies[i].Name, err)
-		}
+	if _, err := s.CheckPolicies(); err != nil {
+		return err
 	}
+	index := s.Index()
 	for _, name := range slices.Sorted(maps.Keys(s.Removed)) {
-		if s.has(name) {
+		if index.Has(name) {
 			return fmt.Errorf("stream %q: it is there, and in removed_streams; take it out of one of them", name)
 		}
 		if how := s.Removed[name]; how != Drain && how != Transfer && how != Discard {
@@ -44,31 +43,45 @@ func (s Settings) Check() error {
 	return nil
 }
 
-func checkPlace(p *Policy, before []Policy) error {
-	for _, other := range before {
-		if other.Name == p.Name {
-			return errors.New("name: another stream has it")
+// CheckPolicies returns the position of the first policy that is wrong and its error, or -1 and nil.
+func (s Settings) CheckPolicies() (position int, err error) {
+	before := &Index{names: map[string]bool{}}
+	owners := map[string]string{} // by pattern, the name of its stream
+	for i := range s.Policies {
+		p := &s.Policies[i]
+		if err := cmp.Or(p.check(), checkPlace(p, before, owners)); err != nil {
+			return i, fmt.Errorf("stream %q: %w", p.Name, err)
 		}
-		if other.Name == DefaultStream || slices.Contains(other.Topics, "*") {
-			return fmt.Errorf("stream %q before it has all topics; put that one last", other.Name)
+		before.add(p)
+		for _, pattern := range p.Topics {
+			owners[pattern] = p.Name
 		}
-		for _, topic := range p.Topics {
-			if slices.Contains(other.Topics, topic) || message.ValidateTopic(topic) == nil && other.Matches(topic) {
-				return fmt.Errorf("topics: stream %q before it has %q; the first that matches counts", other.Name, topic)
-			}
+	}
+	return -1, nil
+}
+
+// checkPlace returns an error if an earlier stream has the name of p, or one of its topics.
+func checkPlace(p *Policy, before *Index, owners map[string]string) error {
+	if before.Has(p.Name) {
+		return errors.New("name: another stream has it")
+	}
+	hasAll := owners["*"]
+	if before.Has(DefaultStream) {
+		hasAll = DefaultStream
+	}
+	if hasAll != "" {
+		return fmt.Errorf("stream %q before it has all topics; put that one last", hasAll)
+	}
+	for _, topic := range p.Topics {
+		owner := owners[topic]
+		if _, i := before.patterns.First(topic); i >= 0 && message.ValidateTopic(topic) == nil {
+			owner = before.policies[before.owners[i]].Name
+		}
+		if owner != "" {
+			return fmt.Errorf("topics: stream %q before it has %q; the first that matches counts", owner, topic)
 		}
 	}
 	return nil
-}
-
-// Of returns the policy that the settings have for a topic, without defaults.
-func (s Settings) Of(topic string) Policy {
-	all := complete(s.Policies)
-	return all[match(all, topic)]
-}
-
-func (s Settings) has(name string) bool {
-	return slices.ContainsFunc(complete(s.Policies), func(p Policy) bool { return p.Name == name })
 }
 
 // Check says why settings cannot be applied now. It has no effect.
@@ -92,9 +105,10 @@ func (t *Table) Apply(s Settings) {
 	defer t.work.Unlock()
 	var draining []Policy
 	var err error
+	index := s.Index()
 	for _, stream := range t.layout.Load().streams {
 		p := *stream.Policy()
-		if s.has(p.Name) || s.Removed[p.Name] == Transfer {
+		if index.Has(p.Name) || s.Removed[p.Name] == Transfer {
 			continue
 		}
 		if s.Removed[p.Name] == Discard {

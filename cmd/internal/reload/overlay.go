@@ -74,9 +74,9 @@ func (r *Reloader) SetOverlay(step OverlayStep) (Outcome, error) {
 func drainingRemoved(old, next *configs.Config) *configs.Config {
 	c, settings := *next, next.Sidecar.StreamSettings()
 	removed := &c.Sidecar.RemovedStreams
+	index := settings.Index()
 	for _, s := range old.Sidecar.Streams {
-		stays := s.Name == "default" || slices.ContainsFunc(next.Sidecar.Streams, func(other configs.Stream) bool { return other.Name == s.Name })
-		if _, named := settings.Removed[s.Name]; !stays && !named {
+		if _, named := settings.Removed[s.Name]; !index.Has(s.Name) && !named {
 			removed.Drain = append(slices.Clip(removed.Drain), s.Name)
 		}
 	}
