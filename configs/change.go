@@ -16,7 +16,7 @@ type Change struct {
 	New     string `json:"new,omitempty"` // empty: the key is gone
 	Restart bool   `json:"restart,omitempty"`
 
-	origin Origin
+	indexedKey string // as origins has it
 }
 
 // Changes are in the order of the new configuration, keys that are gone last.
@@ -42,19 +42,24 @@ func (cs Changes) Keys() []string {
 // given, not its defaults.
 func Diff(old, new *Config) Changes {
 	var changes Changes
-	oldKeys, before := old.entries()
-	newKeys, after := new.entries()
+	oldNames := old.elementNames()
+	newNames := new.elementNames()
+	inUse := map[string]bool{} // most keys of a long list are in neither, and would fill an edge's memory
+	old.markKeysInUse(oldNames, inUse)
+	new.markKeysInUse(newNames, inUse)
+	oldKeys, before := old.entries(oldNames, inUse)
+	newKeys, after := new.entries(newNames, inUse)
 	for _, key := range newKeys {
 		was, existed := before[key]
 		is := after[key]
 		if existed && was.same(is) || !existed && !is.given {
 			continue
 		}
-		changes = append(changes, Change{keynames.Original(key), was.shown, is.shown, !mayChange(key) || togglesReplication(key, was.text, is.text), new.nearestOrigin(is.key)})
+		changes = append(changes, Change{keynames.Original(key), was.shown, is.shown, !mayChange(key) || togglesReplication(key, was.text, is.text), is.key})
 	}
 	for _, key := range oldKeys {
 		if _, stays := after[key]; !stays && before[key].given {
-			changes = append(changes, Change{keynames.Original(key), before[key].shown, "", !mayChange(key), new.nearestOrigin(before[key].key)})
+			changes = append(changes, Change{keynames.Original(key), before[key].shown, "", !mayChange(key), before[key].key})
 		}
 	}
 	return changes
@@ -71,10 +76,13 @@ type entry struct {
 
 func (e entry) same(o entry) bool { return e.shown == o.shown && e.text == o.text && e.file == o.file }
 
-// entries are all values under the keys of a Change. The order of named elements is a value of
-// their list.
-func (c *Config) entries() (keys []string, entries map[string]entry) {
-	entries = map[string]entry{}
+// elementNames has the names of the list elements of a configuration.
+type elementNames struct {
+	inKeys *strings.Replacer   // puts names in the place of indexes
+	order  map[string][]string // by the key of a list
+}
+
+func (c *Config) elementNames() elementNames {
 	var renames []string
 	order := map[string][]string{}
 	c.each(func(key string, _ *node, v reflect.Value) {
@@ -84,17 +92,35 @@ func (c *Config) entries() (keys []string, entries map[string]entry) {
 			order[list] = append(order[list], v.String())
 		}
 	})
-	byName := strings.NewReplacer(renames...)
+	return elementNames{strings.NewReplacer(renames...), order}
+}
+
+// markKeysInUse adds the keys that are given or have a value to inUse, spelled as in a Change.
+func (c *Config) markKeysInUse(names elementNames, inUse map[string]bool) {
+	c.each(func(key string, _ *node, v reflect.Value) {
+		if c.given(key) || !v.IsZero() {
+			inUse[names.inKeys.Replace(key)] = true
+		}
+	})
+}
+
+// entries are the values of the keys in use, under the keys of a Change. The order of named elements is a value of
+// their list.
+func (c *Config) entries(names elementNames, inUse map[string]bool) (keys []string, entries map[string]entry) {
+	entries = map[string]entry{}
 	c.each(func(key string, n *node, v reflect.Value) {
+		named := names.inKeys.Replace(key)
+		if !inUse[named] {
+			return
+		}
 		e := entry{key: key, shown: c.shownAt(key, n, v), file: c.files[key], given: c.given(key) || !n.hasDef && !v.IsZero()}
 		if n.kind == text {
 			e.text = v.String()
 		}
-		key = byName.Replace(key)
-		keys, entries[key] = append(keys, key), e
+		keys, entries[named] = append(keys, named), e
 	})
-	for _, list := range sortedKeys(order) {
-		keys, entries[list] = append(keys, list), entry{key: list, shown: "[" + strings.Join(order[list], ", ") + "]", given: true}
+	for _, list := range sortedKeys(names.order) {
+		keys, entries[list] = append(keys, list), entry{key: list, shown: "[" + strings.Join(names.order[list], ", ") + "]", given: true}
 	}
 	return keys, entries
 }

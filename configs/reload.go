@@ -78,7 +78,7 @@ func CheckReload(old, new *Config) error {
 		return nil
 	}
 	first := fixed[0]
-	return &RefusedError{Key: first.Key, Kept: cmp.Or(first.Old, "nothing"), Asked: first.New, Origin: first.origin, AlsoFixed: len(fixed) - 1}
+	return &RefusedError{Key: first.Key, Kept: cmp.Or(first.Old, "nothing"), Asked: first.New, Origin: new.nearestOrigin(first.indexedKey), AlsoFixed: len(fixed) - 1}
 }
 
 // Reconnects reports whether the changes require a new connection to the named upstream.
