@@ -31,6 +31,8 @@ import (
 // A Spec.Hot file uses the journal at any size. While it is small, the first save of a process still replaces it,
 // and so includes the owner's corrections to the loaded state.
 //
+// A Spec.Grows file is small only up to smallGrowing, because replacing it for each new row has a quadratic cost.
+//
 // It is not safe for concurrent use.
 type Journaled struct {
 	// Small is the size of the largest snapshot that every change replaces.
@@ -47,6 +49,9 @@ type Journaled struct {
 	replaced int // snapshots that replace has written
 	hotAfter int // a small hot file uses the journal once replaced exceeds this
 }
+
+// smallGrowing limits Small for a Spec.Grows file. It is the size of some 40 groups or 100 topics.
+const smallGrowing = 16 << 10
 
 // fullDiskSaves is the number of saves for which a small hot file does without a journal that has found no space.
 const fullDiskSaves = 300
@@ -73,7 +78,7 @@ var errNotNow = errors.New("the state cannot be written now")
 
 // NewJournaled returns the file at path. It reads nothing yet.
 func NewJournaled(fsys segment.FS, path string, log *slog.Logger) *Journaled {
-	return &Journaled{Small: 256 << 10, file: NewFile(fsys, path, log)} // some 1,500 topics
+	return &Journaled{Small: 256 << 10, file: NewFile(fsys, path, log)}
 }
 
 // File returns the snapshot, for the outcome of a load.
@@ -156,8 +161,12 @@ func changesAfter(lines [][]byte, whole []byte) (changes [][]byte, lost int, con
 
 // TakesWhole reports whether the next Save writes the whole state instead of the change.
 func (j *Journaled) TakesWhole() bool {
+	small := j.Small
+	if j.file.tracker.spec.Grows {
+		small = min(small, smallGrowing)
+	}
 	hot := j.file.tracker.spec.Hot && j.replaced > j.hotAfter
-	return j.size-Overhead <= j.Small && !hot || j.behind && j.journal == nil
+	return j.size-Overhead <= small && !hot || j.behind && j.journal == nil
 }
 
 // Save makes a change durable. whole returns the state that includes it, or nil if that must not be written now.

@@ -44,6 +44,7 @@ type Spec struct {
 	Policy  Policy
 	Private bool   // only the owner may read it
 	Hot     bool   // it may change every second; see Journaled
+	Grows   bool   // clients add its rows one by one; see Journaled
 	Effect  string // the consequence of a loss
 	Fix     string // what an operator does about it
 }
@@ -80,10 +81,10 @@ var specs = []Spec{
 	{Name: "transaction/table", Class: Replicated},
 
 	{Name: "config/access.json", Class: Replicated, Policy: Discard, Private: true, Effect: "that start dropped all users and rules except access.admin and access.inner, and renamed their files to access.json*.damaged-TIME", Fix: "Create them again, or stop the process and copy a version that you trust to access.json"},
-	{Name: "config/consumerFilter.json.missed.json", Class: Replicated, Policy: Report, Effect: "reports of missed messages may be missing or repeated", Fix: "Search the log for them"},
-	{Name: "config/consumerFilter.json", Class: Replicated},
-	{Name: "config/consumerOffset.json", Class: Replicated, Policy: Report, Effect: "groups may read messages again", Fix: "Check them with 'sluice group list'"},
-	{Name: "config/lmqConsumerOffset.json", Class: Replicated, Policy: Report, Effect: "groups may read messages again", Fix: "Check them with 'sluice group list'"},
+	{Name: "config/consumerFilter.json.missed.json", Class: Replicated, Policy: Report, Grows: true, Effect: "reports of missed messages may be missing or repeated", Fix: "Search the log for them"},
+	{Name: "config/consumerFilter.json", Class: Replicated, Grows: true},
+	{Name: "config/consumerOffset.json", Class: Replicated, Policy: Report, Grows: true, Effect: "groups may read messages again", Fix: "Check them with 'sluice group list'"},
+	{Name: "config/lmqConsumerOffset.json", Class: Replicated, Policy: Report, Grows: true, Effect: "groups may read messages again", Fix: "Check them with 'sluice group list'"},
 	{Name: "config/consumerOrderInfo.json", Class: Replicated, Policy: Report, Effect: "ordered pops may deliver messages again", Fix: duplicates},
 	{Name: "config/delayMigration.json", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
 	{Name: "config/delayOffset.json", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
@@ -100,11 +101,11 @@ var specs = []Spec{
 	{Name: "config/popInFlight.json", Class: Replicated, Policy: Report, Effect: "popped messages may be delivered again", Fix: duplicates},
 	{Name: "config/queueLocks.json", Class: Replicated},
 	{Name: "config/settings.json", Class: Replicated, Policy: Report, Effect: "settings that were changed at run time may have reverted", Fix: "Change them again"},
-	{Name: "config/subscriptionGroup.json", Class: Replicated, Policy: Report, Effect: "groups or their settings may be missing", Fix: "Check them with 'sluice group list'"},
+	{Name: "config/subscriptionGroup.json", Class: Replicated, Policy: Report, Grows: true, Effect: "groups or their settings may be missing", Fix: "Check them with 'sluice group list'"},
 	{Name: "config/timercheck", Class: Replicated, Policy: Report, Effect: repeatedDelayed, Fix: duplicates},
 	{Name: "config/timermetrics", Class: Replicated},
 	{Name: "config/topicQueueMapping.json", Class: Replicated}, // a copy for Apache's broker
-	{Name: "config/topics.json", Class: Replicated, Policy: Report, Effect: "topics may lack their permissions and settings, and empty ones may be missing", Fix: "Check them with 'sluice topic list'"},
+	{Name: "config/topics.json", Class: Replicated, Policy: Report, Grows: true, Effect: "topics may lack their permissions and settings, and empty ones may be missing", Fix: "Check them with 'sluice topic list'"},
 
 	{Name: "dead-letters/reserve"},
 	{Name: "dead-letters/ledger.json", Class: Replicated, Policy: Report, Effect: "replayed dead letters may arrive twice", Fix: duplicates},
