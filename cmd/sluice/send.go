@@ -33,6 +33,7 @@ func newSend(s streams) *cobra.Command {
 		Use:   "send TOPIC [MESSAGE|-]",
 		Short: "Send a message, each line of stdin as a message, or a file",
 		Long: `Send one message. If MESSAGE is - or missing, send each non-empty line of stdin as a message.
+Up to 128 waiting lines share a request and a queue. A failure ends the command; its error says how many lines are stored.
 For each stored message, print its ID, queue and offset. A sidecar also reports the acknowledgement level.
 The exit code is 1 if a broker stores a message but cannot confirm its flush or its replication.
 Lines end with LF or CRLF. Without an LF in the first 4 MiB they end with CR, and are sent once that much or all has come.
@@ -174,32 +175,33 @@ func isPlainName(name string) bool {
 }
 
 func (o *sending) send(ctx context.Context, c *client.Client, m message.Message, bodies bodySource, out, warn io.Writer) (stored int, err error) {
-	producer, err := client.NewProducer(c, client.ProducerOptions{Group: o.group, Timeout: o.timeout})
+	producer, err := client.NewProducer(c, client.ProducerOptions{Group: o.group, Timeout: o.timeout, CompressOver: compressOver})
 	if err != nil {
 		return 0, usageError{err}
 	}
+	_, prioritized := m.Property(message.PropertyPriority) // brokers ignore it in a batch
+	batches := &batchSender{producer: producer, template: m, source: bodies, singly: prioritized || client.Alone(&m)}
 	var unconfirmed error
 	for {
-		if m.Body, err = bodies(); errors.Is(err, io.EOF) {
+		results, err := batches.sendNext(ctx)
+		if errors.Is(err, errAllSent) {
 			return stored, unconfirmed
 		} else if err != nil {
-			return stored, fmt.Errorf("after %d messages: %w", stored, err)
-		}
-		result, err := producer.Send(ctx, &m)
-		if err != nil {
 			return stored, fmt.Errorf("after %d messages: %w", stored, err)
 		}
 		if stored == 0 {
 			o.warnUnordered(ctx, producer, m.Topic, warn)
 		}
-		stored++
 		o.established = true
-		if result.Status != client.SendOK && unconfirmed == nil {
-			unconfirmed = fmt.Errorf("message %d was the first to get %s: it is stored, but a failure of the broker can lose it", stored, result.Status)
+		if status := results[0].Status; status != client.SendOK && unconfirmed == nil {
+			unconfirmed = fmt.Errorf("message %d was the first to get %s: it is stored, but a failure of the broker can lose it", stored+1, status)
 		}
-		r := sendReceipt{fmt.Sprint(result.Status), result.MessageID, m.Topic, result.Queue.BrokerName, result.Queue.QueueID, result.QueueOffset, fmt.Sprint(result.Level)}
-		if err := o.print(out, r); err != nil {
-			return stored, fmt.Errorf("after %d messages: %w", stored, err)
+		stored += len(results)
+		for _, result := range results {
+			r := sendReceipt{fmt.Sprint(result.Status), result.MessageID, m.Topic, result.Queue.BrokerName, result.Queue.QueueID, result.QueueOffset, fmt.Sprint(result.Level)}
+			if err := o.print(out, r); err != nil {
+				return stored, fmt.Errorf("after %d messages: %w", stored, err)
+			}
 		}
 	}
 }

@@ -66,13 +66,15 @@ func FuzzSplitProperties(f *testing.F) {
 
 func allLines(text string) (bodies []string, err error) {
 	for next := lines(strings.NewReader(text)); ; {
-		body, err := next()
+		batch, err := next()
 		if errors.Is(err, io.EOF) {
 			return bodies, nil
 		} else if err != nil {
 			return bodies, err
 		}
-		bodies = append(bodies, string(body))
+		for _, body := range batch {
+			bodies = append(bodies, string(body))
+		}
 	}
 }
 

@@ -111,7 +111,8 @@ func TestFewerQueuesDoNotHideUnreadMessages(t *testing.T) {
 		s.line("topic create --queues 2 "+topic).want(t, exitOK, "2 queues")
 		r.awaitRoute(topic)
 		var out strings.Builder
-		if execute(t.Context(), []string{"send", topic, "-n", r.namesrv, "--timeout", "1m"}, streams{strings.NewReader("a\nb\n"), &out, &out, nil}) != exitOK {
+		apart := io.MultiReader(strings.NewReader("a\n"), strings.NewReader("b\n")) // so each queue gets one line
+		if execute(t.Context(), []string{"send", topic, "-n", r.namesrv, "--timeout", "1m"}, streams{apart, &out, &out, nil}) != exitOK {
 			t.Fatal(&out)
 		}
 	}
