@@ -153,7 +153,7 @@ func (k *checker) lanes(s Forwarding) {
 			earlier[lane.Upstream] = &glob.List{}
 		}
 		for _, pattern := range lane.Topics {
-			by, _ := earlier[lane.Upstream].First(pattern) // see covered
+			by, _ := earlier[lane.Upstream].First(pattern) // as in covered, the pattern stands for its topics
 			if err := checkPattern(pattern); err != nil {
 				k.failf(key+".topics", "%s", err)
 			} else if by != "" {

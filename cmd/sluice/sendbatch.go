@@ -40,7 +40,8 @@ func (s *batchSender) sendNext(ctx context.Context) (results []client.SendResult
 	}
 	bodies := s.waiting[:s.nextCount()]
 	results, err = s.send(ctx, bodies)
-	switch _, rejected := errors.AsType[*protocol.Error](err); {
+	_, rejected := errors.AsType[*protocol.Error](err)
+	switch {
 	case err == nil:
 		s.waiting = s.waiting[len(bodies):]
 		return results, nil
