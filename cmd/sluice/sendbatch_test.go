@@ -73,7 +73,7 @@ func TestSendDoesNotWaitForMoreLines(t *testing.T) {
 	printed, out := io.Pipe()
 	code := make(chan int)
 	go func() {
-		defer out.Close()
+		defer func() { _ = out.Close() }()
 		code <- execute(t.Context(), []string{"send", "t", "-n", addr, "--timeout", "1m"}, streams{in, out, io.Discard, nil})
 	}()
 	receipts := bufio.NewScanner(printed)
@@ -85,7 +85,7 @@ func TestSendDoesNotWaitForMoreLines(t *testing.T) {
 			t.Errorf("after %q: %q", text, receipts.Text())
 		}
 	}
-	typed.Close()
+	_ = typed.Close()
 	if got := <-code; got != exitOK {
 		t.Errorf("exit %d", got)
 	}
