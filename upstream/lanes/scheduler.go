@@ -85,7 +85,7 @@ func newScheduler(name string, quota *ledger, deliveries *forward.Ledger, log *s
 }
 
 // keptWorkers is how many goroutines stay for further batches, because a new one must grow its stack.
-const keptWorkers = 32
+const keptWorkers = 4
 
 // run issues permits until ctx ends or the scheduler is retired, and then waits for their batches. prepare precedes the
 // use of each permit, and its error becomes the result of the batch.
