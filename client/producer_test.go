@@ -180,6 +180,19 @@ func testSendEndsWithItsTimeout(t *testing.T) {
 	}
 }
 
+func TestSendThatTimesOutNamesAnEarlierRejection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, p := sending(t, 1, 1, client.ProducerOptions{Timeout: time.Second})
+		verdicts := []clienttest.Verdict{clienttest.Refuse(protocol.ServiceNotAvailable, "the stream is full"), {Ignore: true}}
+		var attempts atomic.Int32
+		cluster.Control(protocol.SendMessageV2, func(clienttest.Request) clienttest.Verdict { return verdicts[min(attempts.Add(1)-1, 1)] })
+		_, err := p.Send(t.Context(), textMessage("orders", "x"))
+		if !errors.Is(err, remoting.ErrTimeout) || errors.Is(err, client.ErrNotSent) || !strings.Contains(err.Error(), "the stream is full") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestSendStatusesAllMeanStored(t *testing.T) { synctest.Test(t, testSendStatusesAllMeanStored) }
 
 func testSendStatusesAllMeanStored(t *testing.T) {

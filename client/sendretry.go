@@ -21,7 +21,7 @@ func (p *Producer) sendWithRetries(ctx context.Context, topic string, m *Message
 	}
 	deadline, _ := ctx.Deadline()
 	halfTime := deadline.Add(-time.Until(deadline) / 2)
-	var last error
+	var last, rejection error
 	stay := false
 	for attempt, counted := 0, 0; ; attempt++ {
 		changed := p.c.MasterChanged()
@@ -38,6 +38,11 @@ func (p *Producer) sendWithRetries(ctx context.Context, topic string, m *Message
 			if result, err = p.attempt(ctx, at, out, stay || counted < p.o.Retries); err == nil {
 				return result, nil
 			}
+		}
+		if _, rejected := errors.AsType[*protocol.Error](err); rejected {
+			rejection = err
+		} else if rejection != nil && expired(ctx) { // a server that lets sends wait before it rejects them has used up the time
+			err = fmt.Errorf("%w; before that: %s", err, rejection.Error())
 		}
 		last = err
 		refresh := p.c.refreshAfter(topic, err)

@@ -196,6 +196,10 @@ func (o *sending) send(ctx context.Context, c *client.Client, m message.Message,
 		if status := results[0].Status; status != client.SendOK && unconfirmed == nil {
 			unconfirmed = fmt.Errorf("message %d was the first to get %s: it is stored, but a failure of the broker can lose it", stored+1, status)
 		}
+		if results[0].PossibleDuplicate {
+			_ = printLine(warn, "sluice: warning: messages %d to %d may be stored twice, with the same IDs, because an attempt got no response",
+				stored+1, stored+len(results))
+		}
 		stored += len(results)
 		for _, result := range results {
 			r := sendReceipt{fmt.Sprint(result.Status), result.MessageID, m.Topic, result.Queue.BrokerName, result.Queue.QueueID, result.QueueOffset, fmt.Sprint(result.Level)}

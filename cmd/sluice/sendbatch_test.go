@@ -111,3 +111,15 @@ func TestSendFillsAStreamToItsLimit(t *testing.T) {
 	s := startSidecar(t, "sidecar.streams=[{name: s, topics: [t], max_messages: 130}]")
 	sendLines(t, s.addr, numbers(300), "-q", "--ordering-key", "k").want(t, exitFailure, "130 stored", "after 130 messages", "is full")
 }
+
+func TestSendNamesTheLinesThatMayBeStoredTwice(t *testing.T) {
+	c, addr := clusterWithTopic(t)
+	c.Control(protocol.SendBatchMessage, func(clienttest.Request) clienttest.Verdict {
+		return clienttest.Verdict{Close: len(c.Broker("broker-a").Messages("t", 0)) == maxBatchLines}
+	})
+	got := sendLines(t, addr, numbers(300), "-q")
+	got.want(t, exitOK, "300 stored", "messages 129 to 256 may be stored twice")
+	if n := len(c.Broker("broker-a").Messages("t", 0)); n != 300+maxBatchLines {
+		t.Errorf("%d messages are stored", n)
+	}
+}
